@@ -52,7 +52,11 @@ struct TopicMeter {
     size: Option<(Instant, Option<i64>)>,
 }
 
-pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiver<NeededNames>, reporter: Reporter<Report>) {
+pub(in crate::browse) async fn watch(
+    context: Context,
+    mut wanted: watch::Receiver<NeededNames>,
+    reporter: Reporter<Report>,
+) {
     let (mut listing, mut measured) = (HashMap::new(), HashMap::new());
     let began = Instant::now();
     let (mut list_at, mut pause) = (began, Duration::ZERO);
@@ -63,7 +67,8 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
             match reporter.await_response(list(&context.admin)).await {
                 Ok((names, listed)) => {
                     // Poll a larger cluster less often.
-                    list_at = round + REFRESH_INTERVAL + Duration::from_millis(2 * names.len() as u64);
+                    list_at =
+                        round + REFRESH_INTERVAL + Duration::from_millis(2 * names.len() as u64);
                     listing = listed;
                     reporter.report(Report::Names(names));
                 }
@@ -74,29 +79,62 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
             }
         }
         if !names.is_empty() {
-            let figures = reporter.await_response(measure(&context.admin, &names, &listing, &mut measured, began)).await;
+            let figures = reporter
+                .await_response(measure(
+                    &context.admin,
+                    &names,
+                    &listing,
+                    &mut measured,
+                    began,
+                ))
+                .await;
             reporter.report(Report::Figures(figures));
         }
-        pause = round.elapsed().saturating_mul(4).clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
+        pause = round
+            .elapsed()
+            .saturating_mul(4)
+            .clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
     }
 }
 
 /// Lists topics, internal topics last. Bypasses the client's metadata cache, because every later
 /// cache update would copy all cached topics.
 async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic>), ClientError> {
-    let cluster = admin.cluster().until(Instant::now() + admin.cluster().call_timeout());
-    let response = cluster.send_to_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
+    let cluster = admin
+        .cluster()
+        .until(Instant::now() + admin.cluster().call_timeout());
+    let response = cluster
+        .send_to_any(&MetadataRequest {
+            topics: None,
+            ..Default::default()
+        })
+        .await?;
     let mut names = Vec::with_capacity(response.topics.len());
     let mut listing = HashMap::with_capacity(response.topics.len());
     for topic in response.topics {
         let Some(name) = topic.name else { continue };
-        let leaders = topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect();
-        let under_replicated = topic.partitions.iter().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
+        let leaders = topic
+            .partitions
+            .iter()
+            .map(|it| (it.partition_index, it.leader_id))
+            .collect();
+        let under_replicated = topic
+            .partitions
+            .iter()
+            .filter(|it| it.isr_nodes.len() < it.replica_nodes.len())
+            .count();
         names.push(name.clone());
-        listing.insert(name, ListedTopic { leaders, under_replicated });
+        listing.insert(
+            name,
+            ListedTopic {
+                leaders,
+                under_replicated,
+            },
+        );
     }
     names.shared_sort();
-    let (internal, mut names): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| is_internal(name));
+    let (internal, mut names): (Vec<String>, Vec<String>) =
+        names.into_iter().partition(|name| is_internal(name));
     names.extend(internal);
     Ok((names, listing))
 }
@@ -108,39 +146,83 @@ async fn measure(
     measured: &mut HashMap<String, TopicMeter>,
     began: Instant,
 ) -> Vec<(String, TopicStats)> {
-    *measured = names.iter().map(|name| (name.clone(), measured.remove(name).unwrap_or_default())).collect();
-    let topics: Vec<(&String, &ListedTopic)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
+    *measured = names
+        .iter()
+        .map(|name| (name.clone(), measured.remove(name).unwrap_or_default()))
+        .collect();
+    let topics: Vec<(&String, &ListedTopic)> = names
+        .iter()
+        .filter_map(|name| listing.get_key_value(name))
+        .collect();
     // Skip leaderless partitions, which the client would retry until it times out.
     let mut led: Vec<(TopicPartition, i32)> = Vec::new();
     for (name, listed) in &topics {
         led.extend(
-            listed.leaders.iter().filter(|it| it.1 >= 0).map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
+            listed
+                .leaders
+                .iter()
+                .filter(|it| it.1 >= 0)
+                .map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
         );
     }
-    let specs = |spec| led.iter().map(|(partition, _)| (partition.clone(), spec)).collect_map();
-    let starts = admin.list_offsets(&specs(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await;
-    let ends = admin.list_offsets(&specs(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await;
+    let specs = |spec| {
+        led.iter()
+            .map(|(partition, _)| (partition.clone(), spec))
+            .collect_map()
+    };
+    let starts = admin
+        .list_offsets(
+            &specs(OffsetSpec::Earliest),
+            IsolationLevel::ReadUncommitted,
+        )
+        .await;
+    let ends = admin
+        .list_offsets(&specs(OffsetSpec::Latest), IsolationLevel::ReadUncommitted)
+        .await;
     let now = Instant::now();
-    let lacks_size = |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
+    let lacks_size =
+        |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
     let sizes = ottla_admin_tools::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
     for (name, listed) in topics {
-        let Some(measured) = measured.get_mut(name) else { continue };
-        let partitions: Vec<TopicPartition> = listed.leaders.iter().map(|&(number, _)| TopicPartition::new(name, number)).collect();
+        let Some(measured) = measured.get_mut(name) else {
+            continue;
+        };
+        let partitions: Vec<TopicPartition> = listed
+            .leaders
+            .iter()
+            .map(|&(number, _)| TopicPartition::new(name, number))
+            .collect();
         let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
         // Skip samples that are too close together for a rate, as happens while scrolling.
-        if measured.metered.is_none_or(|at| now - at >= REFRESH_INTERVAL / 2) {
-            measured
-                .meter
-                .add((now - began).as_millis() as u64, partitions.iter().filter_map(|it| Some((it.clone(), end(it)?))).collect_map());
+        if measured
+            .metered
+            .is_none_or(|at| now - at >= REFRESH_INTERVAL / 2)
+        {
+            measured.meter.add(
+                (now - began).as_millis() as u64,
+                partitions
+                    .iter()
+                    .filter_map(|it| Some((it.clone(), end(it)?)))
+                    .collect_map(),
+            );
             measured.metered = Some(now);
         }
         if lacks_size(measured) {
-            measured.size = Some((now, partitions.iter().map(|partition| sizes.get(partition).copied()).sum()));
+            measured.size = Some((
+                now,
+                partitions
+                    .iter()
+                    .map(|partition| sizes.get(partition).copied())
+                    .sum(),
+            ));
         }
         let offline = listed.leaders.iter().filter(|it| it.1 < 0).count();
-        let warning = match partitions.iter().find_map(|partition| ends.get(partition)?.as_ref().err()) {
+        let warning = match partitions
+            .iter()
+            .find_map(|partition| ends.get(partition)?.as_ref().err())
+        {
             _ if offline > 0 => format!("{offline} offline"),
             _ if listed.under_replicated > 0 => format!("{} not in sync", listed.under_replicated),
             Some(error) if error.is(ErrorCode::TopicAuthorizationFailed) => "forbidden".to_owned(),
@@ -149,7 +231,10 @@ async fn measure(
         };
         let figures = TopicStats {
             partitions: partitions.len(),
-            records: partitions.iter().map(|it| Some(end(it)? - starts.get(it)?.as_ref().ok()?.offset)).sum(),
+            records: partitions
+                .iter()
+                .map(|it| Some(end(it)? - starts.get(it)?.as_ref().ok()?.offset))
+                .sum(),
             size_bytes: measured.size.and_then(|(_, size)| size),
             per_second: measured.meter.per_second(),
             warning,

@@ -46,25 +46,47 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
-    pub(crate) fn new(properties: &BTreeMap<String, String>, compat: bool, warn: &mut dyn FnMut(String)) -> anyhow::Result<Columns> {
-        let shown = |key: &str, default| properties.get(key).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"));
-        let bytes = |key: &str, default: &str| properties.get(key).map_or(default, String::as_str).as_bytes().to_vec();
-        let [key_deserializer, value_deserializer, headers_deserializer] = named_deserializers(properties, compat, warn)?;
+    pub(crate) fn new(
+        properties: &BTreeMap<String, String>,
+        compat: bool,
+        warn: &mut dyn FnMut(String),
+    ) -> anyhow::Result<Columns> {
+        let shown = |key: &str, default| {
+            properties
+                .get(key)
+                .map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
+        };
+        let bytes = |key: &str, default: &str| {
+            properties
+                .get(key)
+                .map_or(default, String::as_str)
+                .as_bytes()
+                .to_vec()
+        };
+        let [key_deserializer, value_deserializer, headers_deserializer] =
+            named_deserializers(properties, compat, warn)?;
         if !compat {
             let known = |key: &str| {
                 PROPERTY_NAMES.contains(&key)
-                    || ["key.deserializer", "value.deserializer", "headers.deserializer", "header.deserializer"]
-                        .iter()
-                        .any(|it| key.starts_with(it))
+                    || [
+                        "key.deserializer",
+                        "value.deserializer",
+                        "headers.deserializer",
+                        "header.deserializer",
+                    ]
+                    .iter()
+                    .any(|it| key.starts_with(it))
             };
             for key in properties.keys().filter(|key| !known(key)) {
-                let near =
-                    suggest::closest(key, PROPERTY_NAMES.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let near = suggest::closest(key, PROPERTY_NAMES.iter().copied())
+                    .map(|near| format!("; did you mean {near}?"))
+                    .unwrap_or_default();
                 warn(format!("the formatter has no property '{key}'{near}"));
             }
         }
         let time_format = match properties.get("timestamp.format").filter(|_| !compat) {
-            Some(text) => TimeFormat::parse(text).map_err(|reason| Usage(format!("timestamp.format: {reason}")))?,
+            Some(text) => TimeFormat::parse(text)
+                .map_err(|reason| Usage(format!("timestamp.format: {reason}")))?,
             None => TimeFormat::default(),
         };
         Ok(Columns {
@@ -92,15 +114,32 @@ impl Columns {
         })
     }
 
-    pub(super) fn write(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn write(
+        &self,
+        record: &PrintableRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         // Count the remaining columns, since the last one is followed by a different separator.
-        let mut left = [self.timestamp, self.partition, self.offset, self.delivery, self.epoch, self.headers, self.key, self.value]
-            .into_iter()
-            .filter(|shown| *shown)
-            .count();
+        let mut left = [
+            self.timestamp,
+            self.partition,
+            self.offset,
+            self.delivery,
+            self.epoch,
+            self.headers,
+            self.key,
+            self.value,
+        ]
+        .into_iter()
+        .filter(|shown| *shown)
+        .count();
         let mut end_column = |out: &mut Vec<u8>| {
             left -= 1;
-            out.extend_from_slice(if left == 0 { &self.line_separator } else { &self.key_separator });
+            out.extend_from_slice(if left == 0 {
+                &self.line_separator
+            } else {
+                &self.key_separator
+            });
         };
         if self.timestamp {
             append(out, format_args!("{}:", record.timestamp_type.name()));
@@ -141,7 +180,10 @@ impl Columns {
                 out.push(b':');
                 self.column(
                     self.headers_deserializer,
-                    header.value.as_deref().filter(|_| !self.hides_header_values),
+                    header
+                        .value
+                        .as_deref()
+                        .filter(|_| !self.hides_header_values),
                     Layout::OneLine,
                     out,
                 )?;
@@ -164,7 +206,11 @@ impl Columns {
     }
 
     /// Appends a line for the position and time, the key and each header, and then the value.
-    pub(super) fn write_verbose(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn write_verbose(
+        &self,
+        record: &PrintableRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         let plain = TerminalStyle::default();
         let look = self.look.as_ref().unwrap_or(&plain);
         // Escape keys and headers even when piped, to keep each on one line.
@@ -175,9 +221,25 @@ impl Columns {
             out.push(b'\n');
             Ok::<(), FormatError>(())
         };
-        let PrintableRecord { topic, partition, offset, timestamp, .. } = *record;
-        let tombstone = if record.value.is_none() { "  tombstone" } else { "" };
-        look.label(&format!("{topic}  partition {partition}  offset {offset}  {}{tombstone}", self.time_format.text(timestamp)), out);
+        let PrintableRecord {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            ..
+        } = *record;
+        let tombstone = if record.value.is_none() {
+            "  tombstone"
+        } else {
+            ""
+        };
+        look.label(
+            &format!(
+                "{topic}  partition {partition}  offset {offset}  {}{tombstone}",
+                self.time_format.text(timestamp)
+            ),
+            out,
+        );
         out.push(b'\n');
         if self.key && record.key.is_some() {
             look.label("key: ", out);
@@ -199,7 +261,9 @@ impl Columns {
     }
 
     fn schema_id(&self, shown: DataFormat, missing: &[u8], out: &mut Vec<u8>) {
-        let Some(separator) = &self.id_separator else { return };
+        let Some(separator) = &self.id_separator else {
+            return;
+        };
         out.extend_from_slice(separator);
         match shown {
             DataFormat::Json(Some(id)) => append(out, format_args!("{id}")),
@@ -214,7 +278,12 @@ impl Columns {
         }
     }
 
-    pub(super) fn field(&self, field: Field, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(super) fn field(
+        &self,
+        field: Field,
+        record: &PrintableRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         match field {
             Field::Topic => out.extend_from_slice(record.topic.as_bytes()),
@@ -224,7 +293,9 @@ impl Columns {
             Field::KeyLength => append(out, format_args!("{}", length(record.key))),
             Field::Value => self.bytes(self.value_deserializer, record.value, out)?,
             Field::ValueLength => append(out, format_args!("{}", length(record.value))),
-            Field::ValueLengthBytes => out.extend_from_slice(&(length(record.value) as i32).to_be_bytes()),
+            Field::ValueLengthBytes => {
+                out.extend_from_slice(&(length(record.value) as i32).to_be_bytes())
+            }
             Field::Timestamp => self.time(record.timestamp, out),
             Field::Headers => {
                 for (at, header) in record.headers.iter().enumerate() {
@@ -259,9 +330,16 @@ impl Columns {
         }
     }
 
-    fn bytes(&self, deserializer: Option<Deserializer>, bytes: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    fn bytes(
+        &self,
+        deserializer: Option<Deserializer>,
+        bytes: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         match (deserializer, bytes) {
-            (Some(deserializer), None) if self.compat => deserializer.write(&self.null_literal, out),
+            (Some(deserializer), None) if self.compat => {
+                deserializer.write(&self.null_literal, out)
+            }
             (Some(deserializer), Some(bytes)) => deserializer.write(bytes, out),
             (_, bytes) => {
                 out.extend_from_slice(bytes.unwrap_or(&self.null_literal));
@@ -278,7 +356,9 @@ pub(crate) fn named_deserializers(
     warn: &mut dyn FnMut(String),
 ) -> anyhow::Result<[Option<Deserializer>; 3]> {
     let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
-        let Some(class) = properties.get(key) else { return Ok(None) };
+        let Some(class) = properties.get(key) else {
+            return Ok(None);
+        };
         match Deserializer::parse(class, compat) {
             Some(found) => Ok(Some(found)),
             // Kafka's tool continues and prints the bytes unchanged.
@@ -288,7 +368,9 @@ pub(crate) fn named_deserializers(
             }
             None => {
                 let known = format!("use one of {}", deserializer::names());
-                Err(Failure::new(format!("unknown deserializer '{class}'")).advise(known).into())
+                Err(Failure::new(format!("unknown deserializer '{class}'"))
+                    .advise(known)
+                    .into())
             }
         }
     };
@@ -297,9 +379,14 @@ pub(crate) fn named_deserializers(
         None if !compat => deserializer("header.deserializer")?,
         found => found,
     };
-    Ok([deserializer("key.deserializer")?, deserializer("value.deserializer")?, headers_deserializer])
+    Ok([
+        deserializer("key.deserializer")?,
+        deserializer("value.deserializer")?,
+        headers_deserializer,
+    ])
 }
 
 fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a Vec takes all that is written");
+    out.write_fmt(text)
+        .expect("a Vec takes all that is written");
 }

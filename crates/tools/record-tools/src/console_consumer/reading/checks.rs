@@ -35,21 +35,34 @@ impl ReadLoop<'_> {
             self.print_search_hints(session, true);
         }
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
-            let all = self.finder.find(self.consumer).await?.unwrap_or_default().all;
+            let all = self
+                .finder
+                .find(self.consumer)
+                .await?
+                .unwrap_or_default()
+                .all;
             self.resolve_end_offsets(&all).await?;
         } else if !self.unknown_ends.is_empty() && self.asked.elapsed() >= RETRY_INTERVAL {
             let unknown_ends = std::mem::take(&mut self.unknown_ends);
             self.resolve_end_offsets(&unknown_ends).await?;
         }
         self.check_end_offsets(session).await?;
-        if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY_INTERVAL {
+        if !self.request.by_group
+            && self.ends.is_none()
+            && self.discovered.elapsed() >= DISCOVERY_INTERVAL
+        {
             self.discovered = Instant::now();
             // Ignore errors, since the next check retries.
             if let Ok(Some(found)) = self.finder.find(self.consumer).await {
                 let assigned = self.consumer.assignment();
-                let new: Vec<TopicPartition> = found.all.into_iter().filter(|partition| !assigned.contains(partition)).collect();
+                let new: Vec<TopicPartition> = found
+                    .all
+                    .into_iter()
+                    .filter(|partition| !assigned.contains(partition))
+                    .collect();
                 if !new.is_empty() {
-                    self.consumer.assign(assigned.into_iter().chain(new.iter().cloned()));
+                    self.consumer
+                        .assign(assigned.into_iter().chain(new.iter().cloned()));
                     // Read newly created partitions from the beginning.
                     self.consumer.seek_to_beginning(&new)?;
                 }
@@ -60,13 +73,17 @@ impl ReadLoop<'_> {
 
     /// Ends reading if every partition was read up to its end.
     async fn check_end_offsets(&mut self, session: &mut Session) -> Result<(), EndReason> {
-        let Some(ends) = &self.ends else { return Ok(()) };
+        let Some(ends) = &self.ends else {
+            return Ok(());
+        };
         let assigned = self.consumer.assignment();
         for partition in &assigned {
             if self.reached.contains(partition) {
                 continue;
             }
-            let Some(end) = ends.get(partition) else { continue };
+            let Some(end) = ends.get(partition) else {
+                continue;
+            };
             // A position that is not known yet is checked again next time.
             if let Ok(position) = timeout(Duration::ZERO, self.consumer.position(partition)).await
                 && position? >= *end
@@ -74,18 +91,32 @@ impl ReadLoop<'_> {
                 self.reached.insert(partition.clone());
             }
         }
-        if !assigned.iter().all(|partition| self.reached.contains(partition) || !ends.contains_key(partition)) {
+        if !assigned
+            .iter()
+            .all(|partition| self.reached.contains(partition) || !ends.contains_key(partition))
+        {
             return Ok(());
         }
         // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> =
-            self.unknown_ends.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
+        let missing: BTreeSet<TopicPartition> = self
+            .unknown_ends
+            .iter()
+            .filter(|partition| assigned.contains(partition))
+            .cloned()
+            .collect_set();
         if missing.is_empty() && self.request.by_group {
-            let unread = ends.keys().chain(&self.unknown_ends).filter(|partition| !self.reached.contains(partition)).cloned().collect_set();
+            let unread = ends
+                .keys()
+                .chain(&self.unknown_ends)
+                .filter(|partition| !self.reached.contains(partition))
+                .cloned()
+                .collect_set();
             self.check_other_members(session, unread).await
         } else if missing.is_empty() {
             Err(EndReason::Done)
-        } else if self.began.elapsed() >= with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT) {
+        } else if self.began.elapsed()
+            >= with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT)
+        {
             Err(EndReason::Failed(leaderless_error(&missing)))
         } else {
             Ok(())
@@ -93,7 +124,11 @@ impl ReadLoop<'_> {
     }
 
     /// Ends reading once the group has assigned all `unread` partitions to other members.
-    async fn check_other_members(&mut self, session: &mut Session, unread: BTreeSet<TopicPartition>) -> Result<(), EndReason> {
+    async fn check_other_members(
+        &mut self,
+        session: &mut Session,
+        unread: BTreeSet<TopicPartition>,
+    ) -> Result<(), EndReason> {
         if unread.is_empty() {
             return Err(EndReason::Done);
         }
@@ -106,11 +141,16 @@ impl ReadLoop<'_> {
             Ok(Some(group)) => group,
             Ok(None) => return Ok(()),
             Err(_) if !self.assignment.excludes(&unread) => return Ok(()),
-            // A user may not describe a group whose other members read topics hidden from that user.
+            // A user may not describe a group whose other members read topics hidden from that
+            // user.
             Err(error) => {
-                let problem = format!("cannot check that other members of group '{name}' read {}", format_partitions(&unread));
+                let problem = format!(
+                    "cannot check that other members of group '{name}' read {}",
+                    format_partitions(&unread)
+                );
                 if self.reached.is_empty() {
-                    let failure = Failure::new(format!("{problem}: {error}")).advise("add --follow to wait for partitions");
+                    let failure = Failure::new(format!("{problem}: {error}"))
+                        .advise("add --follow to wait for partitions");
                     return Err(EndReason::Failed(failure.into()));
                 }
                 session.warn(format_args!("{problem}: {error}"));
@@ -126,10 +166,21 @@ impl ReadLoop<'_> {
 
         // Partitions have no owner between the two rounds of a cooperative rebalance. They stay so
         // if the group's leader does not know them.
-        let unassigned = unread.difference(&group.of_others).filter(|partition| !group.own.contains(partition)).cloned().collect_set();
+        let unassigned = unread
+            .difference(&group.of_others)
+            .filter(|partition| !group.own.contains(partition))
+            .cloned()
+            .collect_set();
         if !unassigned.is_empty() && group.age >= self.consumer.cluster().call_timeout() {
-            let failure = Failure::new(format!("group '{name}' has assigned {} to no member", format_partitions(&unassigned)));
-            return Err(EndReason::Failed(failure.advise("check that the topic exists and that all members may describe it").into()));
+            let failure = Failure::new(format!(
+                "group '{name}' has assigned {} to no member",
+                format_partitions(&unassigned)
+            ));
+            return Err(EndReason::Failed(
+                failure
+                    .advise("check that the topic exists and that all members may describe it")
+                    .into(),
+            ));
         }
         Ok(())
     }
@@ -155,7 +206,9 @@ impl ReadLoop<'_> {
         if self.ends.is_some() {
             wait = wait.min(END_CHECK_INTERVAL);
         } else if let Some(to) = self.request.to {
-            wait = wait.min(Duration::from_millis(u64::try_from(to - now_ms()).unwrap_or(0).max(1)));
+            wait = wait.min(Duration::from_millis(
+                u64::try_from(to - now_ms()).unwrap_or(0).max(1),
+            ));
         }
         if self.needs_search_hint() {
             wait = wait.min(CAUGHT_UP_IDLE_TIME);

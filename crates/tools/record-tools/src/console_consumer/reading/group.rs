@@ -11,18 +11,27 @@ use crate::to_print::PrintableRecord;
 
 impl ReadLoop<'_> {
     /// Formats polled records. In a group, seeks back to any records that were not printed.
-    pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
+    pub(super) async fn take(
+        &mut self,
+        session: &mut Session,
+        records: &[ConsumerRecord],
+    ) -> Result<(), EndReason> {
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut result = Ok(());
         let mut at = 0;
         for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
-            result = self.process_partition_records(session, run, &records[at..]).await;
+            result = self
+                .process_partition_records(session, run, &records[at..])
+                .await;
             at += run.len();
             if result.is_err() {
                 break;
             }
         }
-        self.printer.progress.add(self.printer.count - count_before, (self.printer.buffer.len().saturating_sub(bytes_before)) as u64);
+        self.printer.progress.add(
+            self.printer.count - count_before,
+            (self.printer.buffer.len().saturating_sub(bytes_before)) as u64,
+        );
         result
     }
 
@@ -37,11 +46,20 @@ impl ReadLoop<'_> {
         let limited = self.request.by_group || self.ends.is_some();
         let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
         if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
-            self.unwritten.entry(partition.clone()).or_insert(run[0].offset);
+            self.unwritten
+                .entry(partition.clone())
+                .or_insert(run[0].offset);
         }
-        let end = partition.as_ref().and_then(|partition| self.ends.as_ref()?.get(partition).copied()).unwrap_or(i64::MAX);
+        let end = partition
+            .as_ref()
+            .and_then(|partition| self.ends.as_ref()?.get(partition).copied())
+            .unwrap_or(i64::MAX);
         // A group commits one offset per partition, so stop at the first record past `--to`.
-        let too_new = self.request.to.filter(|_| self.request.by_group).and_then(|to| run.iter().find(|record| record.timestamp >= to));
+        let too_new = self
+            .request
+            .to
+            .filter(|_| self.request.by_group)
+            .and_then(|to| run.iter().find(|record| record.timestamp >= to));
         let end = too_new.map_or(end, |record| record.offset.min(end));
         for (at, record) in run.iter().enumerate() {
             if self.printer.has_reached_limit() {

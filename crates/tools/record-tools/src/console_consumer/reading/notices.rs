@@ -43,7 +43,11 @@ pub(super) struct Notices {
 
 impl ReadLoop<'_> {
     /// Starts collecting data for notices. Must be called before the first fetch.
-    pub(super) async fn init_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
+    pub(super) async fn init_notices(
+        &mut self,
+        session: &Session,
+        partitions: &BTreeSet<TopicPartition>,
+    ) {
         if !self.request.wants_notices {
             return;
         }
@@ -62,11 +66,20 @@ impl ReadLoop<'_> {
         if self.request.by_group && session.terminals.stderr {
             self.notices.subscribed.clone_from(partitions);
         }
-        self.notices.is_screen_empty =
-            session.terminals.stdout && session.terminals.stderr && !matches!(self.start, StartPosition::Tail(_));
+        self.notices.is_screen_empty = session.terminals.stdout
+            && session.terminals.stderr
+            && !matches!(self.start, StartPosition::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
-            let committed = timeout(self.lookup_timeout(), self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
-            self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());
+            let committed = timeout(
+                self.lookup_timeout(),
+                self.consumer
+                    .committed(&Vec::from_iter(partitions.iter().cloned())),
+            )
+            .await;
+            self.notices.had_offsets = committed
+                .ok()
+                .and_then(Result::ok)
+                .map(|offsets| !offsets.is_empty());
         }
     }
 
@@ -81,7 +94,8 @@ impl ReadLoop<'_> {
             self.report_transactions(session, Counts { aborted, open: 0 });
         }
         if self.idle_since.elapsed() >= INTERVAL {
-            self.explain_empty_output(session, "waiting for new records: ").await;
+            self.explain_empty_output(session, "waiting for new records: ")
+                .await;
         }
     }
 
@@ -95,7 +109,9 @@ impl ReadLoop<'_> {
             self.notices.has_checked_idle_member = false;
         } else if !self.notices.has_checked_idle_member {
             match timeout(self.lookup_timeout(), self.assignment.stable_group()).await {
-                Ok(Ok(Some(group))) if self.notices.subscribed.is_subset(&group.of_others) => self.report_idle_member(session, &group),
+                Ok(Ok(Some(group))) if self.notices.subscribed.is_subset(&group.of_others) => {
+                    self.report_idle_member(session, &group)
+                }
                 Ok(Ok(_)) | Err(_) => return,
                 Ok(Err(_)) => {}
             }
@@ -107,11 +123,13 @@ impl ReadLoop<'_> {
         if !self.request.wants_notices || !group.own.is_empty() {
             return;
         }
-        let (name, members, partitions) = (self.assignment.group, group.members, group.of_others.len());
+        let (name, members, partitions) =
+            (self.assignment.group, group.members, group.of_others.len());
         let s = if partitions == 1 { "" } else { "s" };
         self.printer.progress.hide();
         session.warn(format_args!(
-            "group '{name}' has {members} members for {partitions} partition{s}: nothing to read here until another member leaves"
+            "group '{name}' has {members} members for {partitions} partition{s}: nothing to read \
+             here until another member leaves"
         ));
     }
 
@@ -119,16 +137,36 @@ impl ReadLoop<'_> {
     pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &EndReason) {
         self.report_resets(session).await;
         let is_unassigned = self.request.by_group && self.consumer.assignment().is_empty();
-        if matches!(end, EndReason::Idle) && is_unassigned && self.request.wants_notices && !self.notices.has_checked_idle_member {
-            session.warn(format_args!("timed out before group '{}' assigned any partition; raise --timeout-ms", self.assignment.group));
+        if matches!(end, EndReason::Idle)
+            && is_unassigned
+            && self.request.wants_notices
+            && !self.notices.has_checked_idle_member
+        {
+            session.warn(format_args!(
+                "timed out before group '{}' assigned any partition; raise --timeout-ms",
+                self.assignment.group
+            ));
         }
         let is_complete = matches!(end, EndReason::Done | EndReason::Idle);
         if is_complete {
             self.explain_empty_output(session, "").await;
         }
         if self.printer.transactions.exist() {
-            let (mut counts, limit) = (Counts::default(), if is_complete { self.lookup_timeout() } else { Duration::ZERO });
-            let _ = timeout(limit, self.printer.transactions.count(self.consumer.cluster(), &mut counts)).await;
+            let (mut counts, limit) = (
+                Counts::default(),
+                if is_complete {
+                    self.lookup_timeout()
+                } else {
+                    Duration::ZERO
+                },
+            );
+            let _ = timeout(
+                limit,
+                self.printer
+                    .transactions
+                    .count(self.consumer.cluster(), &mut counts),
+            )
+            .await;
             self.report_transactions(session, counts);
         }
     }
@@ -136,21 +174,38 @@ impl ReadLoop<'_> {
     fn report_transactions(&mut self, session: &mut Session, counts: Counts) {
         let what = match counts {
             _ if std::mem::replace(&mut self.notices.reported, counts) == counts => return,
-            Counts { aborted, open: 0 } => format!("{} from aborted transactions", record_count(aborted)),
-            Counts { aborted: 0, open } => format!("{} from uncommitted transactions", record_count(open)),
-            Counts { aborted, open } => format!("{} from aborted transactions and {open} from uncommitted ones", record_count(aborted)),
+            Counts { aborted, open: 0 } => {
+                format!("{} from aborted transactions", record_count(aborted))
+            }
+            Counts { aborted: 0, open } => {
+                format!("{} from uncommitted transactions", record_count(open))
+            }
+            Counts { aborted, open } => format!(
+                "{} from aborted transactions and {open} from uncommitted ones",
+                record_count(aborted)
+            ),
         };
         self.printer.progress.hide();
-        session.warn(format_args!("the output includes {what}; use --isolation-level read_committed to exclude such records"));
+        session.warn(format_args!(
+            "the output includes {what}; use --isolation-level read_committed to exclude such \
+             records"
+        ));
     }
 
     /// Reports the positions that were out of range since the last call.
     pub(super) async fn report_resets(&mut self, session: &mut Session) {
-        let positions: BTreeMap<_, _> = self.notices.out_of_range.iter().flat_map(mpsc::Receiver::try_iter).collect_map();
+        let positions: BTreeMap<_, _> = self
+            .notices
+            .out_of_range
+            .iter()
+            .flat_map(mpsc::Receiver::try_iter)
+            .collect_map();
         if positions.is_empty() {
             return;
         }
-        let firsts = self.log_start_offsets(&Vec::from_iter(positions.keys().cloned())).await;
+        let firsts = self
+            .log_start_offsets(&Vec::from_iter(positions.keys().cloned()))
+            .await;
         let (mut lost, mut truncated, mut others) = (0, BTreeSet::new(), BTreeSet::new());
         for (partition, position) in positions {
             match firsts.get(&partition) {
@@ -170,13 +225,29 @@ impl ReadLoop<'_> {
         };
         self.printer.progress.hide();
         if lost > 0 {
-            let (were, them) = if lost == 1 { ("was", "it") } else { ("were", "them") };
-            let reader = if self.request.by_group { "group" } else { "consumer" };
-            let (count, names) = (record_count(lost), partitions::format_partitions(&truncated));
-            session.warn(format_args!("{count} {were} deleted before this {reader} read {them} ({names}); {next}"));
+            let (were, them) = if lost == 1 {
+                ("was", "it")
+            } else {
+                ("were", "them")
+            };
+            let reader = if self.request.by_group {
+                "group"
+            } else {
+                "consumer"
+            };
+            let (count, names) = (
+                record_count(lost),
+                partitions::format_partitions(&truncated),
+            );
+            session.warn(format_args!(
+                "{count} {were} deleted before this {reader} read {them} ({names}); {next}"
+            ));
         }
         if !others.is_empty() {
-            session.warn(format_args!("the offset to read is out of range in {}; {next}", partitions::format_partitions(&others)));
+            session.warn(format_args!(
+                "the offset to read is out of range in {}; {next}",
+                partitions::format_partitions(&others)
+            ));
         }
         self.notices.is_screen_empty &= lost == 0 && others.is_empty();
     }
@@ -188,10 +259,14 @@ impl ReadLoop<'_> {
         let (assigned, mut positions) = (self.consumer.assignment(), BTreeMap::new());
         // If the lag is known, so is the position, and querying it does not block.
         for partition in &assigned {
-            if self.consumer.current_lag(partition) != Some(0) && !self.reached.contains(partition) {
+            if self.consumer.current_lag(partition) != Some(0) && !self.reached.contains(partition)
+            {
                 return;
             }
-            let Ok(Ok(position)) = timeout(Duration::ZERO, self.consumer.position(partition)).await else { return };
+            let Ok(Ok(position)) = timeout(Duration::ZERO, self.consumer.position(partition)).await
+            else {
+                return;
+            };
             positions.insert(partition.clone(), position);
         }
         if positions.is_empty() {
@@ -200,16 +275,28 @@ impl ReadLoop<'_> {
         self.notices.is_screen_empty = false;
         let config = &self.request.config;
         let group = config.string("group.id").unwrap_or_default();
-        let resets_to_end = self.start == StartPosition::Configured && !config.is_set("auto.offset.reset");
+        let resets_to_end =
+            self.start == StartPosition::Configured && !config.is_set("auto.offset.reset");
         let reason = if self.log_start_offsets(&assigned).await == positions {
-            let committed = if config.string("isolation.level") == Some("read_committed") { "committed " } else { "" };
-            format!("there are no {committed}records in {}", partitions::format_partitions(&positions.into_keys().collect()))
+            let committed = if config.string("isolation.level") == Some("read_committed") {
+                "committed "
+            } else {
+                ""
+            };
+            format!(
+                "there are no {committed}records in {}",
+                partitions::format_partitions(&positions.into_keys().collect())
+            )
         } else if self.notices.had_offsets == Some(true) {
             format!(
-                "group '{group}' has no records after its committed offsets; to read from the beginning, omit the group or reset its offsets"
+                "group '{group}' has no records after its committed offsets; to read from the \
+                 beginning, omit the group or reset its offsets"
             )
         } else if self.notices.had_offsets == Some(false) && resets_to_end {
-            format!("the new group '{group}' starts at the end; to see older records, use --from-beginning without this group")
+            format!(
+                "the new group '{group}' starts at the end; to see older records, use \
+                 --from-beginning without this group"
+            )
         } else if !self.request.by_group && (resets_to_end || self.start == StartPosition::Latest) {
             "reading starts at the end; to see older records, use --from-beginning".to_owned()
         } else {
@@ -220,8 +307,15 @@ impl ReadLoop<'_> {
     }
 
     /// Fetches log start offsets, omitting partitions whose lookup times out.
-    async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
-        let found = timeout(self.lookup_timeout(), partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
+    async fn log_start_offsets(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> BTreeMap<TopicPartition, i64> {
+        let found = timeout(
+            self.lookup_timeout(),
+            partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest),
+        )
+        .await;
         found.ok().and_then(Result::ok).unwrap_or_default().known
     }
 }

@@ -1,4 +1,5 @@
-//! Reads a compacted partition from its backup, which has only committed records and no offset index.
+//! Reads a compacted partition from its backup, which has only committed records and no offset
+//! index.
 
 use std::collections::VecDeque;
 
@@ -25,34 +26,61 @@ pub(super) async fn read(
         StartPosition::Time(time) => (0, time),
         _ => (0, i64::MIN),
     };
-    let (wanted, mut last) = (start.max(backup.log_start_offset)..request.end_offset.unwrap_or(i64::MAX), VecDeque::new());
+    let (wanted, mut last) = (
+        start.max(backup.log_start_offset)..request.end_offset.unwrap_or(i64::MAX),
+        VecDeque::new(),
+    );
     'parts: for number in 0.. {
-        let Some(part) = backup.read_part(store, number).await.map_err(anyhow::Error::from)? else { break };
+        let Some(part) = backup
+            .read_part(store, number)
+            .await
+            .map_err(anyhow::Error::from)?
+        else {
+            break;
+        };
         for view in Batches::new(&part) {
             let view = view.map_err(anyhow::Error::from)?;
             if view.header().is_control() {
                 continue;
             }
-            let batch =
-                Batch { topic: &backup.topic, partition: backup.partition, bytes: part.slice_ref(view.bytes()), wanted: wanted.clone() };
+            let batch = Batch {
+                topic: &backup.topic,
+                partition: backup.partition,
+                bytes: part.slice_ref(view.bytes()),
+                wanted: wanted.clone(),
+            };
             for record in batch.records() {
                 let record = record?;
                 if record.timestamp < from_ms {
                     continue;
                 }
                 from_ms = i64::MIN;
-                if printer.has_reached_limit() || request.to.is_some_and(|to| record.timestamp >= to) {
+                if printer.has_reached_limit()
+                    || request.to.is_some_and(|to| record.timestamp >= to)
+                {
                     break 'parts;
                 }
                 if let StartPosition::Tail(count) = request.start {
-                    let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
-                    let mut sieve = TailFilter { filter: &request.filter, decoding, search, progress, skips_errors: request.skip_errors };
+                    let (decoding, search, progress) = (
+                        printer.decoding.as_deref_mut(),
+                        &mut printer.search,
+                        &mut printer.progress,
+                    );
+                    let mut sieve = TailFilter {
+                        filter: &request.filter,
+                        decoding,
+                        search,
+                        progress,
+                        skips_errors: request.skip_errors,
+                    };
                     if sieve.passes(&PrintableRecord::from(&record)).await? {
                         last.push_back(record);
                     }
                     last.drain(..last.len().saturating_sub(count as usize));
                 } else {
-                    printer.print_all(session, std::slice::from_ref(&record)).await?;
+                    printer
+                        .print_all(session, std::slice::from_ref(&record))
+                        .await?;
                 }
                 if printer.is_due() {
                     printer.flush_to_writer(writer).await?;
@@ -62,7 +90,11 @@ pub(super) async fn read(
     }
     printer.flush_to_writer(writer).await?;
     printer.progress.hide();
-    if let Some(missing) = backup.warnings.first().filter(|_| backup.has_missing_objects) {
+    if let Some(missing) = backup
+        .warnings
+        .first()
+        .filter(|_| backup.has_missing_objects)
+    {
         session.warn(missing);
     } else if !session.quiet() {
         session.warn(format_args!(

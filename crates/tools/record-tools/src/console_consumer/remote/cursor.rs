@@ -38,14 +38,29 @@ pub(super) struct Batch<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(storage: &'a RemoteStorage, runs: &'a [SegmentRun], offsets: Range<i64>, only_committed: bool) -> Cursor<'a> {
-        Cursor { storage, runs, segment: 0, offsets, only_committed, aborted: None, batches: VecDeque::new() }
+    pub(super) fn new(
+        storage: &'a RemoteStorage,
+        runs: &'a [SegmentRun],
+        offsets: Range<i64>,
+        only_committed: bool,
+    ) -> Cursor<'a> {
+        Cursor {
+            storage,
+            runs,
+            segment: 0,
+            offsets,
+            only_committed,
+            aborted: None,
+            batches: VecDeque::new(),
+        }
     }
 
     /// Returns the next batch that is neither a marker nor hidden by the isolation level.
     pub(super) async fn next(&mut self) -> Result<Option<Batch<'a>>, RemoteError> {
         while self.batches.is_empty() && !self.offsets.is_empty() {
-            let Some((run, later)) = self.runs.split_first() else { break };
+            let Some((run, later)) = self.runs.split_first() else {
+                break;
+            };
             if self.segment == run.history.segments.len() {
                 (self.runs, self.segment) = (later, 0);
             } else if !self.read(run).await? {
@@ -59,27 +74,47 @@ impl<'a> Cursor<'a> {
     async fn read(&mut self, run: &'a SegmentRun) -> Result<bool, RemoteError> {
         let (history, segment) = (&run.history, &run.history.segments[self.segment]);
         let usable = history.offsets_of(segment);
-        let wanted = self.offsets.start.max(usable.start)..self.offsets.end.min(usable.end).min(run.offsets.end);
+        let wanted = self.offsets.start.max(usable.start)
+            ..self.offsets.end.min(usable.end).min(run.offsets.end);
         if wanted.is_empty() {
             return Ok(false);
         }
-        let read = self.storage.read(segment, wanted.start, wanted.end, READ_SIZE, true).await?;
-        let Some(read) = read.filter(|read| !read.records.is_empty()) else { return Ok(false) };
+        let read = self
+            .storage
+            .read(segment, wanted.start, wanted.end, READ_SIZE, true)
+            .await?;
+        let Some(read) = read.filter(|read| !read.records.is_empty()) else {
+            return Ok(false);
+        };
         if read.is_near_end {
-            let following = history.segments[self.segment + 1..].iter().take_while(|next| next.start_offset < self.offsets.end);
+            let following = history.segments[self.segment + 1..]
+                .iter()
+                .take_while(|next| next.start_offset < self.offsets.end);
             self.storage.prefetch(&mut following.cloned());
         }
-        for batch in Batches::new(&read.records).flatten().filter(|batch| !batch.header().is_control()) {
+        for batch in Batches::new(&read.records)
+            .flatten()
+            .filter(|batch| !batch.header().is_control())
+        {
             if !self.is_hidden(history, batch.header()).await? {
                 let bytes = read.records.slice_ref(batch.bytes());
-                self.batches.push_back(Batch { topic: &history.topic, partition: history.partition, bytes, wanted: wanted.clone() });
+                self.batches.push_back(Batch {
+                    topic: &history.topic,
+                    partition: history.partition,
+                    bytes,
+                    wanted: wanted.clone(),
+                });
             }
         }
         self.offsets.start = read.next_offset.min(wanted.end);
         Ok(true)
     }
 
-    async fn is_hidden(&mut self, history: &History, header: &BatchHeader) -> Result<bool, RemoteError> {
+    async fn is_hidden(
+        &mut self,
+        history: &History,
+        header: &BatchHeader,
+    ) -> Result<bool, RemoteError> {
         if !self.only_committed || !header.is_transactional() {
             return Ok(false);
         }
@@ -87,9 +122,12 @@ impl<'a> Cursor<'a> {
             self.aborted = Some(self.storage.aborted_txns_in(history, self.segment).await?);
         }
         let aborted = self.aborted.as_deref().unwrap_or_default();
-        let begun =
-            &aborted[..aborted.partition_point(|txn| (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset))];
-        Ok(begun.last().is_some_and(|txn| txn.producer_id == header.producer_id && txn.last_offset > header.base_offset))
+        let begun = &aborted[..aborted.partition_point(|txn| {
+            (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset)
+        })];
+        Ok(begun.last().is_some_and(|txn| {
+            txn.producer_id == header.producer_id && txn.last_offset > header.base_offset
+        }))
     }
 }
 
@@ -99,7 +137,11 @@ impl Batch<'_> {
         let view = BatchView::parse(&self.bytes).expect("the cursor has parsed the batch");
         let (header, partition) = (*view.header(), self.partition);
         let topic: Arc<str> = self.topic.into();
-        let records = view.records().filter(|record| !record.as_ref().is_ok_and(|record| !self.wanted.contains(&record.offset)));
+        let records = view.records().filter(|record| {
+            !record
+                .as_ref()
+                .is_ok_and(|record| !self.wanted.contains(&record.offset))
+        });
         records.map(move |record| match record {
             Ok(record) => Ok(ConsumerRecord {
                 topic: topic.clone(),
@@ -112,7 +154,10 @@ impl Batch<'_> {
                 value: record.value,
                 headers: record.headers,
             }),
-            Err(error) => Err(anyhow::anyhow!("the batch at offset {} of {topic}-{partition} cannot be read: {error}", header.base_offset)),
+            Err(error) => Err(anyhow::anyhow!(
+                "the batch at offset {} of {topic}-{partition} cannot be read: {error}",
+                header.base_offset
+            )),
         })
     }
 }

@@ -26,27 +26,56 @@ pub(super) async fn load_partitions(
 ) -> anyhow::Result<(Vec<History>, Vec<RestoredPartition>)> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
-        Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
+        Source::Topics(topics) => topics
+            .iter()
+            .map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'")))
+            .collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
     };
     let (mut chosen, mut backups) = (Vec::new(), Vec::<RestoredPartition>::new());
     for (topic, name) in searches {
-        let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
-        listed.retain(|segment| finder.matches(&segment.topic) && request.topic_id.is_none_or(|id| id == segment.topic_id));
-        let tiered: BTreeSet<&str> = listed.iter().filter(|segment| segment.is_whole).map(|segment| segment.topic.as_str()).collect_set();
+        let mut listed = session
+            .with_progress("Listing the segments", storage.list(topic))
+            .await
+            .map_err(to_user_error)?;
+        listed.retain(|segment| {
+            finder.matches(&segment.topic)
+                && request.topic_id.is_none_or(|id| id == segment.topic_id)
+        });
+        let tiered: BTreeSet<&str> = listed
+            .iter()
+            .filter(|segment| segment.is_whole)
+            .map(|segment| segment.topic.as_str())
+            .collect_set();
         let count_before = backups.len();
         if topic.is_none() || tiered.is_empty() {
             let is_wanted = |name: &str, id: Uuid| {
-                let is_named = topic.map_or_else(|| finder.matches(name) && !topic_name::is_internal(name), |topic| topic == name);
-                is_named && !tiered.contains(name) && request.topic_id.is_none_or(|wanted| wanted == id)
+                let is_named = topic.map_or_else(
+                    || finder.matches(name) && !topic_name::is_internal(name),
+                    |topic| topic == name,
+                );
+                is_named
+                    && !tiered.contains(name)
+                    && request.topic_id.is_none_or(|wanted| wanted == id)
             };
-            match session.with_progress("Reading the backup", find_compacted(&Store::new(storage.clone()), &is_wanted)).await {
-                Err(error) if !tiered.is_empty() => session.warn(format_args!("compacted topics are left out: {error}")),
+            match session
+                .with_progress(
+                    "Reading the backup",
+                    find_compacted(&Store::new(storage.clone()), &is_wanted),
+                )
+                .await
+            {
+                Err(error) if !tiered.is_empty() => {
+                    session.warn(format_args!("compacted topics are left out: {error}"))
+                }
                 found => backups.extend(found?),
             }
         }
         if tiered.is_empty() && backups.len() == count_before {
-            let id = request.topic_id.map(|id| format!(" with the id {id}")).unwrap_or_default();
+            let id = request
+                .topic_id
+                .map(|id| format!(" with the id {id}"))
+                .unwrap_or_default();
             return Err(no_segments_error(storage, &format!(" of {name}{id}")));
         }
         for of_topic in listed.chunk_by(|one, other| one.topic == other.topic) {
@@ -62,16 +91,29 @@ pub(super) async fn load_partitions(
     }
     // A lagging replica of a bucket can have the newest manifests without their other objects.
     for all in std::mem::take(&mut chosen).chunk_by(is_same_partition) {
-        let (complete, lagging) = all.split_at(all.iter().rposition(|it| it.missing_objects == 0).map_or(0, |last| last + 1));
+        let (complete, lagging) = all.split_at(
+            all.iter()
+                .rposition(|it| it.missing_objects == 0)
+                .map_or(0, |last| last + 1),
+        );
         chosen.extend_from_slice(complete);
-        if let Some(ListedSegment { topic, partition, start_offset, .. }) = lagging.first()
+        if let Some(ListedSegment {
+            topic,
+            partition,
+            start_offset,
+            ..
+        }) = lagging.first()
             && request.end_offset.is_none_or(|end| end > *start_offset)
         {
-            session.warn(format_args!("the segments of {topic}-{partition} from offset {start_offset} on lack objects, and are left out"));
+            session.warn(format_args!(
+                "the segments of {topic}-{partition} from offset {start_offset} on lack objects, \
+                 and are left out"
+            ));
             *holes += 1;
         }
     }
-    // Even `--tail` needs every manifest, because only their leader epochs show which segments are last.
+    // Even `--tail` needs every manifest, because only their leader epochs show which segments are
+    // last.
     let mut histories = load_histories(session, storage, &chosen).await?;
     histories.shared_sort_by_cached_key(|history| (history.topic.clone(), history.partition));
     Ok((histories, backups))
@@ -81,12 +123,25 @@ fn is_same_partition(one: &ListedSegment, other: &ListedSegment) -> bool {
     (one.topic_id, one.partition) == (other.topic_id, other.partition)
 }
 
-async fn load_histories(session: &mut Session, storage: &RemoteStorage, listed: &[ListedSegment]) -> anyhow::Result<Vec<History>> {
+async fn load_histories(
+    session: &mut Session,
+    storage: &RemoteStorage,
+    listed: &[ListedSegment],
+) -> anyhow::Result<Vec<History>> {
     if listed.is_empty() {
         return Ok(Vec::new());
     }
-    let histories = session.with_progress("Reading the manifests", storage.histories(listed)).await.map_err(to_user_error)?;
-    session.with_progress("Reading the log starts", storage.without_deleted_records(histories)).await.map_err(to_user_error)
+    let histories = session
+        .with_progress("Reading the manifests", storage.histories(listed))
+        .await
+        .map_err(to_user_error)?;
+    session
+        .with_progress(
+            "Reading the log starts",
+            storage.without_deleted_records(histories),
+        )
+        .await
+        .map_err(to_user_error)
 }
 
 /// Fails if several topic ids share the name, because the user may want the deleted topic.
@@ -99,24 +154,66 @@ fn require_unique_topic_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
     if uploads.len() == 1 {
         return Ok(());
     }
-    let ids: Vec<String> = uploads.iter().map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest))).collect();
-    let message = format!("the topic '{}' was created {} times, with the ids {}", of_topic[0].topic, ids.len(), ids.join(", "));
+    let ids: Vec<String> = uploads
+        .iter()
+        .map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest)))
+        .collect();
+    let message = format!(
+        "the topic '{}' was created {} times, with the ids {}",
+        of_topic[0].topic,
+        ids.len(),
+        ids.join(", ")
+    );
     Err(Failure::new(message).advise("choose one with --topic-id"))
 }
 
-fn choose_partitions(session: &mut Session, choice: &PartitionChoice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
+fn choose_partitions(
+    session: &mut Session,
+    choice: &PartitionChoice,
+    of_topic: &[ListedSegment],
+) -> Vec<ListedSegment> {
     const MAX_NAMES_SHOWN: usize = 10;
-    let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect_set();
+    let present: BTreeSet<i32> = of_topic
+        .iter()
+        .filter(|segment| segment.is_whole)
+        .map(|segment| segment.partition)
+        .collect_set();
     // The partition count is unknown here, so search all partitions for the key.
     let wanted = match choice {
         PartitionChoice::Listed(ranges) => ranges.clone(),
-        PartitionChoice::All | PartitionChoice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],
+        PartitionChoice::All | PartitionChoice::OfKey(_) => {
+            vec![0..=present.last().copied().unwrap_or(0)]
+        }
     };
-    let mut absent = wanted.iter().cloned().flatten().filter(|partition| !present.contains(partition));
-    let names: Vec<String> = absent.by_ref().take(MAX_NAMES_SHOWN).map(|partition| format!("{}-{partition}", of_topic[0].topic)).collect();
+    let mut absent = wanted
+        .iter()
+        .cloned()
+        .flatten()
+        .filter(|partition| !present.contains(partition));
+    let names: Vec<String> = absent
+        .by_ref()
+        .take(MAX_NAMES_SHOWN)
+        .map(|partition| format!("{}-{partition}", of_topic[0].topic))
+        .collect();
     if !names.is_empty() {
-        let more = if absent.next().is_some() { " and others" } else { "" };
-        session.warn(format_args!("the bucket has no segment of {}{more}", names.join(", ")));
+        let more = if absent.next().is_some() {
+            " and others"
+        } else {
+            ""
+        };
+        session.warn(format_args!(
+            "the bucket has no segment of {}{more}",
+            names.join(", ")
+        ));
     }
-    of_topic.iter().filter(|segment| segment.is_whole && wanted.iter().any(|range| range.contains(&segment.partition))).cloned().collect()
+    of_topic
+        .iter()
+        .filter(|segment| {
+            segment.is_whole
+                && wanted
+                    .iter()
+                    .any(|range| range.contains(&segment.partition))
+        })
+        .cloned()
+        .collect()
 }

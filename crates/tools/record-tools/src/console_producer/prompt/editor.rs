@@ -62,7 +62,10 @@ pub(super) struct Editor {
 
 impl Editor {
     pub(super) fn new(max_length: usize) -> Editor {
-        Editor { max_length, ..Editor::default() }
+        Editor {
+            max_length,
+            ..Editor::default()
+        }
     }
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
@@ -87,7 +90,11 @@ impl Editor {
 
     fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
         let previous = take(&mut self.previous);
-        if self.search.take().is_some_and(|query| self.continue_search(query, key)) {
+        if self
+            .search
+            .take()
+            .is_some_and(|query| self.continue_search(query, key))
+        {
             return None;
         }
         match key {
@@ -108,7 +115,9 @@ impl Editor {
             Key::Search => self.search = Some(Vec::new()),
             Key::Newer => self.recall_newer(),
             Key::EndOfInput if self.line.is_empty() => return Some(Event::Typed(PromptInput::End)),
-            Key::EndOfInput if self.cursor < self.line.len() || previous == PreviousKey::Deletion => {
+            Key::EndOfInput
+                if self.cursor < self.line.len() || previous == PreviousKey::Deletion =>
+            {
                 self.delete(Motion::Right);
                 self.previous = PreviousKey::Deletion;
             }
@@ -142,9 +151,14 @@ impl Editor {
         match self.edits.back_mut() {
             _ if old.is_empty() && text.is_empty() => {}
             // Merge consecutive insertions into one undo step.
-            Some((last, replaced)) if replaced.is_empty() && old.is_empty() && last.end == written.start => last.end = written.end,
+            Some((last, replaced))
+                if replaced.is_empty() && old.is_empty() && last.end == written.start =>
+            {
+                last.end = written.end
+            }
             _ => {
-                self.edits.drain(..self.edits.len().saturating_sub(UNDO_STEPS - 1));
+                self.edits
+                    .drain(..self.edits.len().saturating_sub(UNDO_STEPS - 1));
                 self.edits.push_back((written, old.clone()));
             }
         }
@@ -152,30 +166,48 @@ impl Editor {
     }
 
     fn undo(&mut self) {
-        let Some((written, old)) = self.edits.pop_back() else { return };
+        let Some((written, old)) = self.edits.pop_back() else {
+            return;
+        };
         self.cursor = written.start + old.len();
         self.line.splice(written, old);
     }
 
     fn transpose(&mut self) {
-        let middle = if self.cursor == self.line.len() { self.character_before(self.cursor) } else { self.cursor };
+        let middle = if self.cursor == self.line.len() {
+            self.character_before(self.cursor)
+        } else {
+            self.cursor
+        };
         let (start, end) = (self.character_before(middle), self.character_after(middle));
         if start < middle {
-            self.edit(start..end, &[&self.line[middle..end], &self.line[start..middle]].concat());
+            self.edit(
+                start..end,
+                &[&self.line[middle..end], &self.line[start..middle]].concat(),
+            );
         }
     }
 
     /// Returns the start of the grapheme ending at `position`. An invalid byte counts as one.
     fn character_before(&self, position: usize) -> usize {
-        let text = self.line[position.saturating_sub(GRAPHEME_SCAN_BYTES)..position].utf8_chunks().last();
-        let character = text.filter(|text| text.invalid().is_empty()).and_then(|text| text.valid().graphemes(true).next_back());
+        let text = self.line[position.saturating_sub(GRAPHEME_SCAN_BYTES)..position]
+            .utf8_chunks()
+            .last();
+        let character = text
+            .filter(|text| text.invalid().is_empty())
+            .and_then(|text| text.valid().graphemes(true).next_back());
         position.saturating_sub(character.map_or(1, str::len))
     }
 
     /// Returns the end of the character that starts at `position`.
     fn character_after(&self, position: usize) -> usize {
-        let text = self.line[position..self.line.len().min(position + GRAPHEME_SCAN_BYTES)].utf8_chunks().next();
-        position + text.map_or(0, |text| text.valid().graphemes(true).next().map_or(1, str::len))
+        let text = self.line[position..self.line.len().min(position + GRAPHEME_SCAN_BYTES)]
+            .utf8_chunks()
+            .next();
+        position
+            + text.map_or(0, |text| {
+                text.valid().graphemes(true).next().map_or(1, str::len)
+            })
     }
 
     fn delete(&mut self, motion: Motion) {
@@ -203,11 +235,19 @@ impl Editor {
             Motion::End => self.line.len(),
             Motion::Left => self.character_before(self.cursor),
             Motion::Right => self.character_after(self.cursor),
-            Motion::WordLeft | Motion::FieldLeft => {
-                before.iter().rev().skip_while(|byte| !is_in_word(byte)).skip_while(|byte| is_in_word(byte)).count()
-            }
+            Motion::WordLeft | Motion::FieldLeft => before
+                .iter()
+                .rev()
+                .skip_while(|byte| !is_in_word(byte))
+                .skip_while(|byte| is_in_word(byte))
+                .count(),
             Motion::WordRight => {
-                self.line.len() - after.iter().skip_while(|byte| !is_in_word(byte)).skip_while(|byte| is_in_word(byte)).count()
+                self.line.len()
+                    - after
+                        .iter()
+                        .skip_while(|byte| !is_in_word(byte))
+                        .skip_while(|byte| is_in_word(byte))
+                        .count()
             }
         }
     }
@@ -230,8 +270,16 @@ impl Editor {
     fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
         let mut start = self.older_history_index().saturating_sub(1);
         match key {
-            Key::Text(text) => query.extend(text.iter().take(self.max_length.saturating_sub(query.len()))),
-            Key::Delete(Motion::Left) => query.truncate(query.iter().rposition(|byte| !(0x80..0xc0).contains(byte)).unwrap_or(0)),
+            Key::Text(text) => query.extend(
+                text.iter()
+                    .take(self.max_length.saturating_sub(query.len())),
+            ),
+            Key::Delete(Motion::Left) => query.truncate(
+                query
+                    .iter()
+                    .rposition(|byte| !(0x80..0xc0).contains(byte))
+                    .unwrap_or(0),
+            ),
             Key::Search => start = self.older_history_index(),
             Key::Cancel => {
                 if let Some((_, typed)) = self.recalled.take() {
@@ -252,15 +300,23 @@ impl Editor {
 
     /// Recalls the first history entry containing `text`, searching from index `start`.
     fn recall(&mut self, start: usize, text: &[u8]) {
-        let found = (start..self.history.len()).find(|index| memmem::find(&self.history[*index], text).is_some());
+        let found = (start..self.history.len())
+            .find(|index| memmem::find(&self.history[*index], text).is_some());
         // A truncated line must not be restored later as if it were complete.
-        let Some(index) = found.filter(|_| !self.is_too_long) else { return };
+        let Some(index) = found.filter(|_| !self.is_too_long) else {
+            return;
+        };
         let shown = self.replace_line(self.history[index].clone());
-        self.recalled = Some((index, self.recalled.take().map_or(shown, |(_, typed)| typed)));
+        self.recalled = Some((
+            index,
+            self.recalled.take().map_or(shown, |(_, typed)| typed),
+        ));
     }
 
     fn recall_newer(&mut self) {
-        let Some((index, typed)) = self.recalled.take() else { return };
+        let Some((index, typed)) = self.recalled.take() else {
+            return;
+        };
         if index == 0 {
             self.replace_line(typed);
         } else {
@@ -279,15 +335,30 @@ impl Editor {
     /// the cost does not depend on the length of the line.
     pub(super) fn visible(&self, columns: usize) -> (String, String) {
         let searching = self.search.as_ref().map(|query| {
-            let label = if memmem::find(&self.line, query).is_some() { "(search: " } else { "(not found: " };
-            ([label.as_bytes(), query.as_slice()].concat(), [b") ".as_slice(), &self.line].concat())
+            let label = if memmem::find(&self.line, query).is_some() {
+                "(search: "
+            } else {
+                "(not found: "
+            };
+            (
+                [label.as_bytes(), query.as_slice()].concat(),
+                [b") ".as_slice(), &self.line].concat(),
+            )
         });
-        let (before, after) = searching.as_ref().map_or(self.line.split_at(self.cursor), |(before, after)| (&before[..], &after[..]));
+        let (before, after) = searching
+            .as_ref()
+            .map_or(self.line.split_at(self.cursor), |(before, after)| {
+                (&before[..], &after[..])
+            });
         // A character has at most four bytes, so this fills the row.
         let bytes = 4 * (columns + 2);
         let before = escape_for_terminal(&before[before.len().saturating_sub(bytes)..]);
         let after = escape_for_terminal(&after[..after.len().min(bytes)]);
-        let before = cut(&before, columns - after.width().min(columns / 3), Elide::Front);
+        let before = cut(
+            &before,
+            columns - after.width().min(columns / 3),
+            Elide::Front,
+        );
         let after = cut(&after, columns.saturating_sub(before.width()), Elide::End);
         (before, after)
     }
@@ -318,13 +389,17 @@ mod tests {
             lines
         };
         let whole = in_chunks_of(keys.len());
-        (1..keys.len()).for_each(|size| assert_eq!(in_chunks_of(size), whole, "in chunks of {size}"));
+        (1..keys.len())
+            .for_each(|size| assert_eq!(in_chunks_of(size), whole, "in chunks of {size}"));
         whole
     }
 
     #[test]
     fn each_kind_of_line_end_sends_one_line() {
-        assert_eq!(lines("a\rk\tv\nOlá 😀\r\n\r\n\rrest"), ["a", "k\tv", "Olá 😀", "", ""]);
+        assert_eq!(
+            lines("a\rk\tv\nOlá 😀\r\n\r\n\rrest"),
+            ["a", "k\tv", "Olá 😀", "", ""]
+        );
         assert_eq!(lines("\x1b[200~a\rb\x1b[201~c\r"), ["a", "bc"]);
     }
 
@@ -370,14 +445,21 @@ mod tests {
             ("\x12z\x7fhel\x05!\r", "help!"),
             ("new\x12hel\x07\r", "new"),
         ] {
-            assert_eq!(lines(&format!("hello\rhelp\rsecond\r{keys}"))[3..], [line], "{keys:?}");
+            assert_eq!(
+                lines(&format!("hello\rhelp\rsecond\r{keys}"))[3..],
+                [line],
+                "{keys:?}"
+            );
         }
     }
 
     #[test]
     fn no_part_of_a_line_that_is_too_long_is_sent() {
         let long = "x".repeat(21);
-        assert_eq!(lines(&format!("a\r{long}\x10\x0e\r{long}\x15b\r")), ["a", "<TooLong>", "b"]);
+        assert_eq!(
+            lines(&format!("a\r{long}\x10\x0e\r{long}\x15b\r")),
+            ["a", "<TooLong>", "b"]
+        );
         assert_eq!(lines(&format!("{long}\x15\x1fb\r")), ["b"]);
     }
 
@@ -389,7 +471,10 @@ mod tests {
             assert_eq!(editor.next(), None);
             editor.visible(9)
         };
-        assert_eq!(after("0123456789日本"), ("…6789日本".to_owned(), String::new()));
+        assert_eq!(
+            after("0123456789日本"),
+            ("…6789日本".to_owned(), String::new())
+        );
         assert_eq!(after("\x01\x06"), ("0".to_owned(), "1234567…".to_owned()));
     }
 }

@@ -49,7 +49,10 @@ pub(super) enum Key<'a> {
 /// Returns the first key and its length, or `None` if more bytes are needed.
 pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
     // A tab is text, because it often separates a record's key from its value.
-    let text = input.iter().take_while(|byte| **byte == b'\t' || !byte.is_ascii_control()).count();
+    let text = input
+        .iter()
+        .take_while(|byte| **byte == b'\t' || !byte.is_ascii_control())
+        .count();
     if text > 0 {
         return Some((Key::Text(&input[..text]), text));
     }
@@ -99,7 +102,11 @@ fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
 }
 
 fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
-    let end = 2 + input[2..].iter().take(MAX_PARAMETERS).take_while(|byte| (b' '..=b'?').contains(*byte)).count();
+    let end = 2 + input[2..]
+        .iter()
+        .take(MAX_PARAMETERS)
+        .take_while(|byte| (b' '..=b'?').contains(*byte))
+        .count();
     let key = match (&input[2..end], *input.get(end)?) {
         (_, b'A') => Key::Older,
         (_, b'B') => Key::Newer,

@@ -5,8 +5,8 @@
 //! between lines, where the kernel cuts long lines and loses Ctrl-D.
 //!
 //! Invariant: the terminal stays in raw mode while the prompt is open, and all input that has been
-//! read is handled before the prompt draws or waits. The unfinished line takes one row, so a message
-//! can replace it.
+//! read is handled before the prompt draws or waits. The unfinished line takes one row, so a
+//! message can replace it.
 
 mod editor;
 mod keys;
@@ -16,7 +16,10 @@ use std::sync::mpsc as std_mpsc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Signal, kill_current_process_group};
-use rustix::termios::{InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use rustix::termios::{
+    InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize,
+    tcsetattr,
+};
 use tokio::sync::mpsc;
 
 use editor::{Editor, Event, escape_for_terminal};
@@ -57,12 +60,31 @@ impl Prompt {
     pub(super) fn open(term: Option<&str>, max_length: usize) -> io::Result<Prompt> {
         let (sender, input) = mpsc::channel(1);
         let (read_requests, requested) = std_mpsc::channel();
-        let reader = move || while requested.recv().is_ok() && sender.blocking_send(read()).is_ok() {};
-        std::thread::Builder::new().name("prompt".to_owned()).spawn(reader)?;
-        let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) { None } else { Some(tcgetattr(io::stdin())?) };
+        let reader =
+            move || while requested.recv().is_ok() && sender.blocking_send(read()).is_ok() {};
+        std::thread::Builder::new()
+            .name("prompt".to_owned())
+            .spawn(reader)?;
+        let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) {
+            None
+        } else {
+            Some(tcgetattr(io::stdin())?)
+        };
         let editor = Editor::new(max_length);
-        let mut prompt = Prompt { editor, original, sends_signals: true, is_shown: false, read_requests, input, is_reading: false };
-        if prompt.original.as_ref().is_some_and(|settings| settings.local_modes.contains(LocalModes::ICANON)) {
+        let mut prompt = Prompt {
+            editor,
+            original,
+            sends_signals: true,
+            is_shown: false,
+            read_requests,
+            input,
+            is_reading: false,
+        };
+        if prompt
+            .original
+            .as_ref()
+            .is_some_and(|settings| settings.local_modes.contains(LocalModes::ICANON))
+        {
             prompt.read_type_ahead()?;
         }
         prompt.set_raw_mode(true)?;
@@ -72,7 +94,12 @@ impl Prompt {
     /// Reads type-ahead input first, since switching to raw mode would lose a pending Ctrl-D.
     fn read_type_ahead(&mut self) -> io::Result<()> {
         let (stdin, mut total) = (io::stdin(), 0);
-        while total < READ_SIZE && poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&Timespec::default())) == Ok(1) {
+        while total < READ_SIZE
+            && poll(
+                &mut [PollFd::new(&stdin, PollFlags::IN)],
+                Some(&Timespec::default()),
+            ) == Ok(1)
+        {
             let bytes = read()?;
             total += bytes.len() + 1;
             self.feed_canonical(&bytes);
@@ -111,7 +138,11 @@ impl Prompt {
                         // The terminal was closed.
                         return Ok(PromptInput::End);
                     }
-                    if self.original.is_some() { self.editor.feed(&bytes) } else { self.feed_canonical(&bytes) }
+                    if self.original.is_some() {
+                        self.editor.feed(&bytes)
+                    } else {
+                        self.feed_canonical(&bytes)
+                    }
                 }
             }
         }
@@ -123,7 +154,9 @@ impl Prompt {
             self.set_raw_mode(true)?;
         }
         match &typed {
-            PromptInput::Line(line) => self.draw(&format!("{CLEAR_ROW}>{}\n", escape_for_terminal(line)))?,
+            PromptInput::Line(line) => {
+                self.draw(&format!("{CLEAR_ROW}>{}\n", escape_for_terminal(line)))?
+            }
             PromptInput::TooLong => self.draw(&format!("{CLEAR_ROW}>…\n"))?,
             PromptInput::End | PromptInput::Interrupted => return Ok(typed),
         }
@@ -137,11 +170,18 @@ impl Prompt {
         if self.original.is_none() {
             return if was_shown { Ok(()) } else { print(">") };
         }
-        let columns = tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0);
+        let columns = tcgetwinsize(io::stdout())
+            .ok()
+            .map(|size| usize::from(size.ws_col))
+            .filter(|columns| *columns > 0);
         // The prompt and the cursor take one column each.
         let (before, after) = self.editor.visible(columns.unwrap_or(80).saturating_sub(2));
         // Reprint the text before the cursor to position the cursor.
-        let back = if after.is_empty() { String::new() } else { format!("\r>{before}") };
+        let back = if after.is_empty() {
+            String::new()
+        } else {
+            format!("\r>{before}")
+        };
         print(&format!("{CLEAR_ROW}>{before}{after}{back}"))
     }
 
@@ -155,14 +195,22 @@ impl Prompt {
     }
 
     fn draw(&self, text: &str) -> io::Result<()> {
-        if self.original.is_some() { print(text) } else { Ok(()) }
+        if self.original.is_some() {
+            print(text)
+        } else {
+            Ok(())
+        }
     }
 
     fn set_raw_mode(&mut self, sends_signals: bool) -> io::Result<()> {
         self.sends_signals = sends_signals;
-        let Some(mut raw) = self.original.clone() else { return Ok(()) };
-        raw.input_modes.remove(InputModes::ICRNL | InputModes::ISTRIP | InputModes::IXON);
-        raw.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
+        let Some(mut raw) = self.original.clone() else {
+            return Ok(());
+        };
+        raw.input_modes
+            .remove(InputModes::ICRNL | InputModes::ISTRIP | InputModes::IXON);
+        raw.local_modes
+            .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
         raw.local_modes.set(LocalModes::ISIG, sends_signals);
         raw.special_codes[SpecialCodeIndex::VMIN] = 1;
         raw.special_codes[SpecialCodeIndex::VTIME] = 0;
@@ -195,5 +243,7 @@ fn read() -> io::Result<Vec<u8>> {
 
 fn print(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
+    stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
 }

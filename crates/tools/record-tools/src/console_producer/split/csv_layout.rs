@@ -30,19 +30,33 @@ pub(super) struct Layout {
 }
 
 pub(super) fn reader<R: Read>(input: R, separator: u8) -> Reader<R> {
-    ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(input)
+    ReaderBuilder::new()
+        .delimiter(separator)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(input)
 }
 
 pub(super) fn filled_cells(row: &ByteRecord) -> usize {
-    row.iter().filter(|cell| !cell.trim_ascii().is_empty()).count()
+    row.iter()
+        .filter(|cell| !cell.trim_ascii().is_empty())
+        .count()
 }
 
 /// Skips Excel's `sep=` line and the lines before `--header-line`, and detects the layout.
-pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<&str>) -> anyhow::Result<Layout> {
+pub(super) fn detect(
+    stream: &mut Stream,
+    settings: Settings,
+    key_field: Option<&str>,
+) -> anyhow::Result<Layout> {
     stream.peek("\"sep=;\"".len())?;
     let (declared, length) = match *stream.pending() {
-        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => bail!("the input is a workbook or ZIP archive; save the sheet as CSV"),
-        [b's', b'e', b'p', b'=', separator, ..] | [b'S', b'E', b'P', b'=', separator, ..] => (Some(separator), 5),
+        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            bail!("the input is a workbook or ZIP archive; save the sheet as CSV")
+        }
+        [b's', b'e', b'p', b'=', separator, ..] | [b'S', b'E', b'P', b'=', separator, ..] => {
+            (Some(separator), 5)
+        }
         [b'"', b's', b'e', b'p', b'=', separator, b'"', ..] => (Some(separator), 7),
         _ => (None, 0),
     };
@@ -55,25 +69,48 @@ pub(super) fn detect(stream: &mut Stream, settings: Settings, key_field: Option<
     }
     let first_line = stream.line;
     let sample = sample(stream)?;
-    let candidates = settings.separator.or(declared).map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
+    let candidates = settings
+        .separator
+        .or(declared)
+        .map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
     let may_be_title = |row: &ByteRecord| {
-        settings.header_line.is_none() && filled_cells(row) == 1 && row.iter().all(|cell| Some(cell) != key_field.map(str::as_bytes))
+        settings.header_line.is_none()
+            && filled_cells(row) == 1
+            && row
+                .iter()
+                .all(|cell| Some(cell) != key_field.map(str::as_bytes))
     };
-    let mut layouts: Vec<_> = candidates.iter().filter_map(|separator| score_separator(sample, *separator, &may_be_title)).collect();
+    let mut layouts: Vec<_> = candidates
+        .iter()
+        .filter_map(|separator| score_separator(sample, *separator, &may_be_title))
+        .collect();
     layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
     match layouts[..] {
         [(best, one), (second, other), ..] if best.0 == second.0 => {
             let [one, other] = [one, other].map(|layout| layout.separator.escape_ascii());
-            bail!("cannot tell whether '{one}' or '{other}' separates the columns; choose one with --delimiter")
+            bail!(
+                "cannot tell whether '{one}' or '{other}' separates the columns; choose one with \
+                 --delimiter"
+            )
         }
         [(_, layout), ..] if layout.is_ambiguous && key_field.is_none() => {
-            bail!("cannot tell whether line {first_line} is a title or the header; set the header's line with --header-line")
+            bail!(
+                "cannot tell whether line {first_line} is a title or the header; set the header's \
+                 line with --header-line"
+            )
         }
         [(_, layout), ..] => Ok(layout),
-        // The file has a single column. If the user has confirmed that header, cells may have commas.
+        // The file has a single column. If the user has confirmed that header, cells may have
+        // commas.
         [] => {
-            let unused = candidates.iter().find(|separator| settings.header_line.is_some() && !sample.contains(separator));
-            Ok(Layout { separator: *unused.unwrap_or(&candidates[0]), title_rows: 0, is_ambiguous: false })
+            let unused = candidates
+                .iter()
+                .find(|separator| settings.header_line.is_some() && !sample.contains(separator));
+            Ok(Layout {
+                separator: *unused.unwrap_or(&candidates[0]),
+                title_rows: 0,
+                is_ambiguous: false,
+            })
         }
     }
 }
@@ -94,8 +131,16 @@ fn sample(stream: &mut Stream) -> anyhow::Result<&[u8]> {
 
 /// Rates a separator by the number of rows that are as wide as the header, and then by that width.
 /// Returns `None` if it does not produce a table.
-fn score_separator(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteRecord) -> bool) -> Option<((usize, usize), Layout)> {
-    let rows: Vec<ByteRecord> = reader(sample, separator).into_byte_records().flatten().filter(|row| filled_cells(row) > 0).collect();
+fn score_separator(
+    sample: &[u8],
+    separator: u8,
+    may_be_title: &dyn Fn(&ByteRecord) -> bool,
+) -> Option<((usize, usize), Layout)> {
+    let rows: Vec<ByteRecord> = reader(sample, separator)
+        .into_byte_records()
+        .flatten()
+        .filter(|row| filled_cells(row) > 0)
+        .collect();
     let title_rows = rows.iter().position(|row| !may_be_title(row)).unwrap_or(0);
     let table = &rows[title_rows..];
     let width = table.first()?.len();
@@ -103,7 +148,14 @@ fn score_separator(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteReco
     // Do not mistake a one-column file with stray separators for a title followed by a table.
     let is_table = title_rows == 0 || (matching > 1 && 2 * matching > table.len());
     let is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], table);
-    (width > 1 && is_table).then_some(((matching, width), Layout { separator, title_rows, is_ambiguous }))
+    (width > 1 && is_table).then_some((
+        (matching, width),
+        Layout {
+            separator,
+            title_rows,
+            is_ambiguous,
+        },
+    ))
 }
 
 /// Returns whether `title` is clearly not the header: either it is padded with separators, as in

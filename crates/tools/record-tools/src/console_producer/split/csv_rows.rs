@@ -14,7 +14,12 @@ use super::csv_layout::{self, Settings, filled_cells};
 use super::csv_types::{CellType, FieldTypes};
 use super::stream::{Item, Stream};
 
-pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&str>, schema: Option<&dyn Schema>) -> anyhow::Result<()> {
+pub(super) fn split(
+    stream: &mut Stream,
+    settings: Settings,
+    key_field: Option<&str>,
+    schema: Option<&dyn Schema>,
+) -> anyhow::Result<()> {
     stream.size_advice = "check for an unclosed quote, or raise the limit with --command-property";
     let layout = csv_layout::detect(stream, settings, key_field)?;
     let mut rows = Rows {
@@ -26,20 +31,32 @@ pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&
     let mut cells = StringRecord::new();
     for _ in 0..layout.title_rows {
         let line = rows.next(&mut cells)?.unwrap_or_default();
-        rows.push(Item::Warning(format!("skipped the title on line {line}: '{}'", excerpt(cells.as_slice()))));
+        rows.push(Item::Warning(format!(
+            "skipped the title on line {line}: '{}'",
+            excerpt(cells.as_slice())
+        )));
     }
     let Some(line) = rows.next(&mut cells)? else {
-        return settings.header_line.map_or(Ok(()), |line| Err(anyhow::anyhow!("the input ends before --header-line {line}")));
+        return settings.header_line.map_or(Ok(()), |line| {
+            Err(anyhow::anyhow!(
+                "the input ends before --header-line {line}"
+            ))
+        });
     };
     rows.is_past_header = true;
     if layout.title_rows > 0 {
         let names = excerpt(cells.iter().collect::<Vec<_>>().join(", "));
-        rows.push(Item::Warning(format!("using line {line} as the header ({names}); --header-line selects another")));
+        rows.push(Item::Warning(format!(
+            "using line {line} as the header ({names}); --header-line selects another"
+        )));
     }
     let header = Header::new(&cells, line, settings, key_field, schema)?;
     let mut totals_line = None;
     while let Some(line) = rows.next(&mut cells)? {
-        totals_line = ["total", "totals", "grand total", "sum"].iter().any(|word| cells[0].eq_ignore_ascii_case(word)).then_some(line);
+        totals_line = ["total", "totals", "grand total", "sum"]
+            .iter()
+            .any(|word| cells[0].eq_ignore_ascii_case(word))
+            .then_some(line);
         let is_header = cells.len() > 1 && cells == header.names;
         rows.push(if is_header {
             Item::Warning(format!("skipped the repeated header on line {line}"))
@@ -48,7 +65,9 @@ pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&
         });
     }
     if let Some(line) = totals_line {
-        rows.push(Item::Warning(format!("line {line} looks like a row of totals, and is sent as a record too")));
+        rows.push(Item::Warning(format!(
+            "line {line} looks like a row of totals, and is sent as a record too"
+        )));
     }
     Ok(())
 }
@@ -75,11 +94,17 @@ impl Rows<'_> {
             }
             let length = usize::try_from(self.reader.position().byte() - start)?;
             let stream = self.reader.get_mut();
-            let breaks = stream.pending()[..length].iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+            let breaks = stream.pending()[..length]
+                .iter()
+                .take_while(|byte| matches!(byte, b'\r' | b'\n'))
+                .count();
             stream.consume(breaks);
             let (line, length) = (stream.line, length - breaks);
             if self.parsed.as_slice().contains(&0) {
-                bail!("line {line} contains a NUL byte, so it is not text; save the file as CSV in UTF-8");
+                bail!(
+                    "line {line} contains a NUL byte, so it is not text; save the file as CSV in \
+                     UTF-8"
+                );
             }
             // Called only to emit the warning about non-UTF-8 input.
             stream.text(length);
@@ -90,14 +115,26 @@ impl Rows<'_> {
             }
             for (column, cell) in (1_usize..).zip(&self.parsed) {
                 let is_quoted = raw.starts_with(b"\"");
-                let invalid = || format!("line {line}, column {column}: unclosed or misplaced quote; write a quote inside a cell as \"\"");
+                let invalid = || {
+                    format!(
+                        "line {line}, column {column}: unclosed or misplaced quote; write a quote \
+                         inside a cell as \"\""
+                    )
+                };
                 let cell = text::decode(check_cell_quotes(cell, &mut raw).with_context(invalid)?);
                 if !self.is_past_header {
-                    self.trimmed_columns.push(!is_quoted && cell.trim().len() < cell.len());
+                    self.trimmed_columns
+                        .push(!is_quoted && cell.trim().len() < cell.len());
                 }
-                let kept = if self.trimmed_columns.get(column - 1) == Some(&true) && !is_quoted { cell.trim() } else { &cell };
+                let kept = if self.trimmed_columns.get(column - 1) == Some(&true) && !is_quoted {
+                    cell.trim()
+                } else {
+                    &cell
+                };
                 if kept.starts_with('"') && !is_quoted {
-                    bail!("line {line}, column {column}: remove the space before the opening quote");
+                    bail!(
+                        "line {line}, column {column}: remove the space before the opening quote"
+                    );
                 }
                 cells.push_field(kept);
             }
@@ -118,12 +155,16 @@ fn check_cell_quotes<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
         loop {
             let at = memchr::memchr(b'"', rest)?;
             length += at;
-            let Some(after) = rest[at..].strip_prefix(b"\"\"") else { break };
+            let Some(after) = rest[at..].strip_prefix(b"\"\"") else {
+                break;
+            };
             (rest, length, quotes) = (after, length + 1, quotes + 1);
         }
     }
     *raw = raw.get(cell.len() + quotes + 1..).unwrap_or_default();
-    cell.split_at_checked(length).filter(|(_, after)| after.trim_ascii().is_empty()).map(|(content, _)| content)
+    cell.split_at_checked(length)
+        .filter(|(_, after)| after.trim_ascii().is_empty())
+        .map(|(content, _)| content)
 }
 
 struct Header {
@@ -145,41 +186,67 @@ impl Header {
     ) -> anyhow::Result<Header> {
         let (mut seen, mut min_width) = (HashSet::new(), 0);
         for (column, name) in (1..).zip(names).filter(|(_, name)| !name.is_empty()) {
-            let is_number = name.bytes().any(|byte| byte.is_ascii_digit()) && name.parse::<f64>().is_ok();
+            let is_number =
+                name.bytes().any(|byte| byte.is_ascii_digit()) && name.parse::<f64>().is_ok();
             let is_year = column > 1 && matches!(name.parse::<u16>(), Ok(1900..=2100));
             if is_number && !is_year && settings.header_line.is_none() && key_field.is_none() {
-                bail!("line {line} looks like data, not column names; add a header row, or confirm this one with --header-line {line}");
+                bail!(
+                    "line {line} looks like data, not column names; add a header row, or confirm \
+                     this one with --header-line {line}"
+                );
             }
             if !seen.insert(name) {
-                bail!("line {line}: two columns are named '{}'; rename one", excerpt(name));
+                bail!(
+                    "line {line}: two columns are named '{}'; rename one",
+                    excerpt(name)
+                );
             }
             min_width = column;
         }
         let find = |field: &str| {
             let all = || excerpt(names.iter().collect::<Vec<_>>().join(", "));
-            names.iter().position(|name| name == field).with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
+            names
+                .iter()
+                .position(|name| name == field)
+                .with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
         };
         let types = FieldTypes::from_schema(schema);
         let types = names.iter().map(|name| types.column_type(name)).collect();
-        Ok(Header { line, names: names.clone(), types, min_width, key_column: key_field.map(find).transpose()? })
+        Ok(Header {
+            line,
+            names: names.clone(),
+            types,
+            min_width,
+            key_column: key_field.map(find).transpose()?,
+        })
     }
 
     fn record(&self, cells: &StringRecord, line: u64) -> anyhow::Result<Item> {
         let (width, expected) = (cells.len(), self.names.len());
         if !(self.min_width..=expected).contains(&width) {
-            let advice =
-                if width > expected { "quote cells that contain the separator" } else { "add the missing cells or remove the row" };
+            let advice = if width > expected {
+                "quote cells that contain the separator"
+            } else {
+                "add the missing cells or remove the row"
+            };
             let s = if width == 1 { "" } else { "s" };
-            bail!("line {line} has {width} column{s}, but the header on line {} has {expected}; {advice}, or set --header-line", self.line);
+            bail!(
+                "line {line} has {width} column{s}, but the header on line {} has {expected}; \
+                 {advice}, or set --header-line",
+                self.line
+            );
         }
-        let mut value = Vec::with_capacity(self.names.as_slice().len() + cells.as_slice().len() + 6 * width + 2);
+        let mut value = Vec::with_capacity(
+            self.names.as_slice().len() + cells.as_slice().len() + 6 * width + 2,
+        );
         value.push(b'{');
         for (at, (name, cell)) in self.names.iter().zip(cells).enumerate() {
             if !name.is_empty() {
                 self.types[at].write_field(name, cell, &mut value);
             } else if !cell.trim().is_empty() {
                 bail!(
-                    "line {line} has a value in column {}, which has no name on line {}; name it, or set --header-line",
+                    "line {line} has a value in column {}, which has no name on line {}; name it, \
+                     or set --header-line",
                     at + 1,
                     self.line
                 );
@@ -187,10 +254,16 @@ impl Header {
         }
         value.pop_if(|last| *last == b',');
         value.push(b'}');
-        let key = self.key_column.map(|at| cells.get(at).unwrap_or_default().as_bytes().to_vec());
+        let key = self
+            .key_column
+            .map(|at| cells.get(at).unwrap_or_default().as_bytes().to_vec());
         if key.as_ref().is_some_and(Vec::is_empty) {
             bail!("line {line}: the key column is empty; fill it in or remove the row");
         }
-        Ok(Item::Record { number: line, key, value })
+        Ok(Item::Record {
+            number: line,
+            key,
+            value,
+        })
     }
 }

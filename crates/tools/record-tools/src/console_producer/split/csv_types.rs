@@ -26,29 +26,42 @@ impl FieldTypes {
         match schema {
             None => FieldTypes::Strings,
             Some(schema) if schema.schema_type() == SchemaType::Protobuf => FieldTypes::Protobuf,
-            Some(schema) => serde_json::from_str(schema.canonical()).map_or(FieldTypes::Strings, FieldTypes::Declared),
+            Some(schema) => serde_json::from_str(schema.canonical())
+                .map_or(FieldTypes::Strings, FieldTypes::Declared),
         }
     }
 
     pub(super) fn column_type(&self, name: &str) -> CellType {
-        let mut found = CellType { string: matches!(self, FieldTypes::Strings), ..CellType::default() };
-        let FieldTypes::Declared(root) = self else { return found };
+        let mut found = CellType {
+            string: matches!(self, FieldTypes::Strings),
+            ..CellType::default()
+        };
+        let FieldTypes::Declared(root) = self else {
+            return found;
+        };
         let referenced = |node: &Value| root.pointer(node["$ref"].as_str()?.strip_prefix('#')?);
-        let avro_field = root["fields"].as_array().and_then(|fields| fields.iter().find(|field| field["name"] == name));
-        let mut pending = vec![avro_field.unwrap_or(&referenced(root).unwrap_or(root)["properties"][name])];
+        let avro_field = root["fields"]
+            .as_array()
+            .and_then(|fields| fields.iter().find(|field| field["name"] == name));
+        let mut pending =
+            vec![avro_field.unwrap_or(&referenced(root).unwrap_or(root)["properties"][name])];
         for _ in 0..MAX_TYPE_RESOLUTION_STEPS {
             match pending.pop() {
                 Some(Value::String(name)) => match name.as_str() {
                     "string" => found.string = true,
                     "null" => found.null = true,
                     "boolean" => found.boolean = true,
-                    "int" | "long" | "float" | "double" | "integer" | "number" | "array" | "map" | "record" | "object" => found.json = true,
+                    "int" | "long" | "float" | "double" | "integer" | "number" | "array"
+                    | "map" | "record" | "object" => found.json = true,
                     _ => {}
                 },
                 Some(Value::Array(branches)) => pending.extend(branches),
-                Some(node) => {
-                    pending.extend(["type", "oneOf", "anyOf", "allOf"].iter().filter_map(|key| node.get(key)).chain(referenced(node)))
-                }
+                Some(node) => pending.extend(
+                    ["type", "oneOf", "anyOf", "allOf"]
+                        .iter()
+                        .filter_map(|key| node.get(key))
+                        .chain(referenced(node)),
+                ),
                 None => break,
             }
         }
@@ -75,7 +88,9 @@ impl CellType {
             // Omit an empty cell, so that the schema's default applies.
             "" => return,
             _ if self.json && is_json(cell) => Some(cell),
-            _ => ["true", "false"].into_iter().find(|word| self.boolean && cell.eq_ignore_ascii_case(word)),
+            _ => ["true", "false"]
+                .into_iter()
+                .find(|word| self.boolean && cell.eq_ignore_ascii_case(word)),
         };
         write_text(out, name);
         out.push(b':');

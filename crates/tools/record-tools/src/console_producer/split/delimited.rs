@@ -23,25 +23,51 @@ impl Delimiter {
     pub(super) fn new(bytes: &[u8]) -> Result<Delimiter, Usage> {
         let is_text = readable::as_text(bytes).is_some();
         let accepts_crlf = is_text && !bytes.contains(&b'\r');
-        let escaped = |byte: &u8| if *byte == b'\n' && accepts_crlf { r"\r?\n".to_owned() } else { format!(r"\x{byte:02x}") };
-        let pattern = Regex::new(&format!("(?-u){}", bytes.iter().map(escaped).collect::<String>())).ok();
+        let escaped = |byte: &u8| {
+            if *byte == b'\n' && accepts_crlf {
+                r"\r?\n".to_owned()
+            } else {
+                format!(r"\x{byte:02x}")
+            }
+        };
+        let pattern = Regex::new(&format!(
+            "(?-u){}",
+            bytes.iter().map(escaped).collect::<String>()
+        ))
+        .ok();
         let pattern = pattern.filter(|_| (1..=256).contains(&bytes.len()));
-        let pattern = pattern.ok_or_else(|| Usage::new("--delimiter takes 1 to 256 bytes; write NUL as '\\0'"))?;
-        Ok(Delimiter { pattern, longest_match: 2 * bytes.len(), is_text })
+        let pattern = pattern
+            .ok_or_else(|| Usage::new("--delimiter takes 1 to 256 bytes; write NUL as '\\0'"))?;
+        Ok(Delimiter {
+            pattern,
+            longest_match: 2 * bytes.len(),
+            is_text,
+        })
     }
 
     /// Converts text with a byte order mark to plain UTF-8, and leaves other input unchanged.
     pub(super) fn decoded(&self, input: impl Read + 'static) -> Box<dyn Read> {
         let mut input = BufReader::new(input);
-        let has_mark = matches!(input.fill_buf(), Ok([0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]));
-        if has_mark && self.is_text { Box::new(Utf8Reader::new(input)) } else { Box::new(input) }
+        let has_mark = matches!(
+            input.fill_buf(),
+            Ok([0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+        );
+        if has_mark && self.is_text {
+            Box::new(Utf8Reader::new(input))
+        } else {
+            Box::new(input)
+        }
     }
 
     pub(super) fn split(&self, stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
         stream.size_advice = "check --delimiter, or raise the limit with --command-property";
         let mut searched = 0;
         loop {
-            if let Some(found) = self.pattern.find_at(stream.pending(), searched).map(|found| found.range()) {
+            if let Some(found) = self
+                .pattern
+                .find_at(stream.pending(), searched)
+                .map(|found| found.range())
+            {
                 push(stream, found.start, key_field)?;
                 stream.consume(found.end);
                 searched = 0;
@@ -57,15 +83,25 @@ impl Delimiter {
             [last @ .., b'\r', b'\n'] | [last @ .., b'\n'] if self.is_text => last.len(),
             last => last.len(),
         };
-        if length > 0 { push(stream, length, key_field) } else { Ok(()) }
+        if length > 0 {
+            push(stream, length, key_field)
+        } else {
+            Ok(())
+        }
     }
 }
 
 fn push(stream: &mut Stream, length: usize, key_field: Option<&str>) -> anyhow::Result<()> {
     let (number, value) = (stream.line, stream.pending()[..length].to_vec());
     if key_field.is_none() || !value.trim_ascii().is_empty() {
-        let key = key_field.map(|field| json_values::extract_key(&text::decode(&value), field)).transpose();
-        stream.push(Item::Record { number, key: key.map_err(|reason| anyhow!("line {number}: {reason}"))?, value });
+        let key = key_field
+            .map(|field| json_values::extract_key(&text::decode(&value), field))
+            .transpose();
+        stream.push(Item::Record {
+            number,
+            key: key.map_err(|reason| anyhow!("line {number}: {reason}"))?,
+            value,
+        });
     }
     Ok(())
 }

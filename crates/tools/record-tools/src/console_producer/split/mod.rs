@@ -45,34 +45,57 @@ pub(super) struct InputSplitter {
 impl InputSplitter {
     /// Parses the input splitting flags. Returns `None` for line-by-line input.
     pub(super) fn read(options: &Options) -> Result<Option<InputSplitter>, Usage> {
-        let (input, key_field) = (options.last("input"), options.value("key-field")?.map(str::to_owned));
+        let (input, key_field) = (
+            options.last("input"),
+            options.value("key-field")?.map(str::to_owned),
+        );
         let delimiter = options.value("delimiter")?.map(unescape).transpose()?;
         options.conflict("generate", &["file", "delimiter", "key-field"])?;
         options.conflict("key-field", &["key"])?;
         if options.has("file") && !options.stray().is_empty() {
-            return Err(Usage::new("--file takes one file; repeat the flag for each file"));
+            return Err(Usage::new(
+                "--file takes one file; repeat the flag for each file",
+            ));
         }
         let header_line = options.parsed::<u64>("header-line")?;
         if header_line.is_some_and(|line| line == 0 || input != Some("csv")) {
-            return Err(Usage::new("--header-line requires --input csv, and counts lines from 1"));
+            return Err(Usage::new(
+                "--header-line requires --input csv, and counts lines from 1",
+            ));
         }
         if options.has("tombstone") && options.has("key") {
             options.conflict("key", &["file", "delimiter"])?;
         }
         if options.values("file").len() > 1 && (input.is_some() || delimiter.is_some()) {
-            return Err(Usage::new("--input and --delimiter read a single --file; run the command once per file"));
+            return Err(Usage::new(
+                "--input and --delimiter read a single --file; run the command once per file",
+            ));
         }
         let format = match (input, delimiter.as_deref()) {
-            (Some("csv"), None) => Format::Csv(csv_layout::Settings { separator: None, header_line }),
+            (Some("csv"), None) => Format::Csv(csv_layout::Settings {
+                separator: None,
+                header_line,
+            }),
             (Some("csv"), Some(&[byte])) if !b"\"\r\n".contains(&byte) => {
-                Format::Csv(csv_layout::Settings { separator: Some(byte), header_line })
+                Format::Csv(csv_layout::Settings {
+                    separator: Some(byte),
+                    header_line,
+                })
             }
             (Some("csv"), _) => {
-                return Err(Usage::new("with --input csv, --delimiter is one character between columns, such as ';' or '\\t'"));
+                return Err(Usage::new(
+                    "with --input csv, --delimiter is one character between columns, such as ';' \
+                     or '\\t'",
+                ));
             }
-            (Some("json" | "values"), Some(_)) => return Err(Usage::new("JSON input needs no --delimiter; remove it")),
+            (Some("json" | "values"), Some(_)) => {
+                return Err(Usage::new("JSON input needs no --delimiter; remove it"));
+            }
             (Some("json"), _) if key_field.is_some() => {
-                return Err(Usage::new("--input json reads exported records, which have keys; use --key-field with --input values"));
+                return Err(Usage::new(
+                    "--input json reads exported records, which have keys; use --key-field with \
+                     --input values",
+                ));
             }
             (Some("values"), _) => Format::JsonValues,
             (_, Some(delimiter)) => Format::Delimited(Delimiter::new(delimiter)?),
@@ -106,44 +129,67 @@ impl InputSplitter {
         bytes_read: Arc<AtomicU64>,
     ) -> io::Result<mpsc::Receiver<Vec<Item>>> {
         let (sender, batches) = mpsc::channel(QUEUE_CAPACITY);
-        std::thread::Builder::new().name("input".to_owned()).spawn(move || {
-            for (number, path) in (1..).zip(&paths) {
-                let source = Source::new(path, &bytes_read);
-                let input: Box<dyn Read> = match &self.format {
-                    Format::WholeFiles => Box::new(source),
-                    Format::Delimited(delimiter) => delimiter.decoded(source),
-                    Format::JsonValues | Format::Csv(_) => Box::new(Utf8Reader::new(source)),
-                };
-                let mut stream = Stream::new(input, max_record_bytes, sender.clone());
-                let key_field = self.key_field.as_deref();
-                let result = match &self.format {
-                    Format::WholeFiles => queue_whole_file(&mut stream, number, key_field, schema.is_some()),
-                    Format::Delimited(delimiter) => delimiter.split(&mut stream, key_field),
-                    Format::JsonValues => json_values::split(&mut stream, key_field),
-                    Format::Csv(settings) => csv_rows::split(&mut stream, *settings, key_field, schema.as_deref()),
-                };
-                if let Err(error) = result {
-                    stream.push(Item::Failed(if path == STDIN { error } else { error.context(path.clone()) }));
-                    return stream.flush();
+        std::thread::Builder::new()
+            .name("input".to_owned())
+            .spawn(move || {
+                for (number, path) in (1..).zip(&paths) {
+                    let source = Source::new(path, &bytes_read);
+                    let input: Box<dyn Read> = match &self.format {
+                        Format::WholeFiles => Box::new(source),
+                        Format::Delimited(delimiter) => delimiter.decoded(source),
+                        Format::JsonValues | Format::Csv(_) => Box::new(Utf8Reader::new(source)),
+                    };
+                    let mut stream = Stream::new(input, max_record_bytes, sender.clone());
+                    let key_field = self.key_field.as_deref();
+                    let result = match &self.format {
+                        Format::WholeFiles => {
+                            queue_whole_file(&mut stream, number, key_field, schema.is_some())
+                        }
+                        Format::Delimited(delimiter) => delimiter.split(&mut stream, key_field),
+                        Format::JsonValues => json_values::split(&mut stream, key_field),
+                        Format::Csv(settings) => {
+                            csv_rows::split(&mut stream, *settings, key_field, schema.as_deref())
+                        }
+                    };
+                    if let Err(error) = result {
+                        stream.push(Item::Failed(if path == STDIN {
+                            error
+                        } else {
+                            error.context(path.clone())
+                        }));
+                        return stream.flush();
+                    }
+                    stream.flush();
                 }
-                stream.flush();
-            }
-        })?;
+            })?;
         Ok(batches)
     }
 }
 
 fn unescape(text: &str) -> Result<Vec<u8>, Usage> {
     let mut bytes = Vec::new();
-    template::unescape(text, &mut bytes).map_err(|reason| Usage(format!("--delimiter: {reason}")))?;
+    template::unescape(text, &mut bytes)
+        .map_err(|reason| Usage(format!("--delimiter: {reason}")))?;
     Ok(bytes)
 }
 
 /// Queues a file as one record. Its bytes stay unchanged, unless a schema needs them as text.
-fn queue_whole_file(stream: &mut Stream, number: u64, key_field: Option<&str>, has_schema: bool) -> anyhow::Result<()> {
+fn queue_whole_file(
+    stream: &mut Stream,
+    number: u64,
+    key_field: Option<&str>,
+    has_schema: bool,
+) -> anyhow::Result<()> {
     while stream.fill()? {}
-    let key = key_field.map(|field| json_values::extract_key(&text::decode(stream.pending()), field)).transpose().map_err(Failure::new)?;
-    let value = if has_schema { text::decode(stream.pending()).into_owned().into_bytes() } else { stream.pending().to_vec() };
+    let key = key_field
+        .map(|field| json_values::extract_key(&text::decode(stream.pending()), field))
+        .transpose()
+        .map_err(Failure::new)?;
+    let value = if has_schema {
+        text::decode(stream.pending()).into_owned().into_bytes()
+    } else {
+        stream.pending().to_vec()
+    };
     stream.push(Item::Record { number, key, value });
     Ok(())
 }

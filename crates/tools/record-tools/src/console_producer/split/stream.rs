@@ -44,7 +44,11 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(input: Box<dyn Read>, max_record_bytes: usize, sender: mpsc::Sender<Vec<Item>>) -> Stream {
+    pub(super) fn new(
+        input: Box<dyn Read>,
+        max_record_bytes: usize,
+        sender: mpsc::Sender<Vec<Item>>,
+    ) -> Stream {
         Stream {
             input,
             is_at_end: false,
@@ -112,8 +116,14 @@ impl Stream {
     /// Decodes the next `length` bytes as text. Warns once if they are not UTF-8.
     pub(super) fn text(&mut self, length: usize) -> Cow<'_, str> {
         let text = text::decode(&self.buffer[self.start..self.start + length]);
-        if matches!(text, Cow::Owned(_)) && !std::mem::replace(&mut self.has_warned_of_encoding, true) {
-            let warning = format!("line {} is not UTF-8, so it is read as Windows-1252; convert other encodings to UTF-8 first", self.line);
+        if matches!(text, Cow::Owned(_))
+            && !std::mem::replace(&mut self.has_warned_of_encoding, true)
+        {
+            let warning = format!(
+                "line {} is not UTF-8, so it is read as Windows-1252; convert other encodings to \
+                 UTF-8 first",
+                self.line
+            );
             self.batch.push(Item::Warning(warning));
         }
         text
@@ -133,7 +143,10 @@ impl Stream {
         self.batch_bytes = 0;
         if !self.batch.is_empty() {
             // Treat a dropped receiver as EOF, since the tool is exiting.
-            self.is_at_end |= self.sender.blocking_send(std::mem::take(&mut self.batch)).is_err();
+            self.is_at_end |= self
+                .sender
+                .blocking_send(std::mem::take(&mut self.batch))
+                .is_err();
         }
     }
 }

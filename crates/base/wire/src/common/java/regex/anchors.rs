@@ -40,10 +40,16 @@ pub(super) struct FastPathLimitations {
 impl FastPathLimitations {
     pub(super) fn cover(self, text: &[u8]) -> bool {
         static RARE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(RARE_TERMINATOR).ok());
-        static DISPUTED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[\w--\p{L}\p{Nd}_]").ok());
-        let has =
-            |set: &LazyLock<Option<Regex>>| non_ascii_span(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
-        let has_empty_last_line = matches!(text, [] | [.., b'\n' | b'\r'] | [.., 0xc2, 0x85] | [.., 0xe2, 0x80, 0xa8 | 0xa9]);
+        static DISPUTED: LazyLock<Option<Regex>> =
+            LazyLock::new(|| Regex::new(r"[\w--\p{L}\p{Nd}_]").ok());
+        let has = |set: &LazyLock<Option<Regex>>| {
+            non_ascii_span(text)
+                .is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)))
+        };
+        let has_empty_last_line = matches!(
+            text,
+            [] | [.., b'\n' | b'\r'] | [.., 0xc2, 0x85] | [.., 0xe2, 0x80, 0xa8 | 0xa9]
+        );
         (self.empty_last_line && has_empty_last_line)
             || (self.rare_terminator && has(&RARE))
             || (self.disputed_word_character && has(&DISPUTED))
@@ -83,9 +89,17 @@ impl FastPathLimitations {
     }
 
     /// `\b`, or `\B` if it is negated.
-    pub(super) fn word_boundary(&mut self, is_negated: bool, flags: Flags, precision: Precision) -> String {
+    pub(super) fn word_boundary(
+        &mut self,
+        is_negated: bool,
+        flags: Flags,
+        precision: Precision,
+    ) -> String {
         self.disputed_word_character |= !flags.unicode_character_class;
-        match (precision == Precision::Quick || flags.unicode_character_class, is_negated) {
+        match (
+            precision == Precision::Quick || flags.unicode_character_class,
+            is_negated,
+        ) {
             (true, false) => r"\b".to_owned(),
             (true, true) => r"\B".to_owned(),
             (false, false) => WORD_BOUNDARY.to_owned(),
@@ -97,7 +111,11 @@ impl FastPathLimitations {
 /// Returns a slice covering all non-ASCII bytes, if any, so that searches can skip the rest.
 fn non_ascii_span(text: &[u8]) -> Option<&[u8]> {
     const CHUNK_BYTES: usize = 32;
-    let first = text.chunks(CHUNK_BYTES).position(|chunk| !chunk.is_ascii())?;
-    let last = text.chunks(CHUNK_BYTES).rposition(|chunk| !chunk.is_ascii())?;
+    let first = text
+        .chunks(CHUNK_BYTES)
+        .position(|chunk| !chunk.is_ascii())?;
+    let last = text
+        .chunks(CHUNK_BYTES)
+        .rposition(|chunk| !chunk.is_ascii())?;
     Some(&text[first * CHUNK_BYTES..text.len().min((last + 1) * CHUNK_BYTES)])
 }

@@ -6,7 +6,8 @@ use super::literal::{literal, translate_range};
 use super::reader::{Reader, append};
 
 const UNCLOSED_CLASS_ERROR: &str = "unclosed character class";
-const POSIX_NAMES: &str = "ASCII Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit";
+const POSIX_NAMES: &str =
+    "ASCII Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit";
 
 /// Parses a character class after its opening `[`.
 pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
@@ -17,10 +18,14 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     // After `&&` and only nested classes, Java treats a single `&` as the end of the operand.
     let mut has_plain_member = false;
     loop {
-        let Some(next) = reader.peek() else { return syntax_error(UNCLOSED_CLASS_ERROR) };
+        let Some(next) = reader.peek() else {
+            return syntax_error(UNCLOSED_CLASS_ERROR);
+        };
         let is_operator = reader.eat("&&");
         let is_open_operand = is_intersection && !has_plain_member;
-        if (is_empty && (is_operator || (next == ']' && is_intersection))) || (next == '&' && !is_operator && is_open_operand) {
+        if (is_empty && (is_operator || (next == ']' && is_intersection)))
+            || (next == '&' && !is_operator && is_open_operand)
+        {
             return syntax_error("&& in a character class needs a set on each side");
         }
         if is_operator {
@@ -34,7 +39,11 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
             return Ok(translation + "]");
         }
         refuse_posix_name(reader)?;
-        let members = if reader.eat("[") { parse_class(reader)? } else { parse_member(reader)? };
+        let members = if reader.eat("[") {
+            parse_class(reader)?
+        } else {
+            parse_member(reader)?
+        };
         append(&mut translation, &members)?;
         is_empty = false;
         has_plain_member |= next != '[';
@@ -50,8 +59,13 @@ fn refuse_posix_name(reader: &Reader) -> Result<(), InvalidRegex> {
     let is_negated = reader.peek_raw(2) == Some('^');
     let ahead = (2 + usize::from(is_negated)..).map_while(|ahead| reader.peek_raw(ahead));
     let text: String = ahead.take("xdigit:]".len()).collect();
-    let Some((name, _)) = text.split_once(":]") else { return Ok(()) };
-    let escape = match POSIX_NAMES.split(' ').find(|known| known.to_ascii_lowercase() == name) {
+    let Some((name, _)) = text.split_once(":]") else {
+        return Ok(());
+    };
+    let escape = match POSIX_NAMES
+        .split(' ')
+        .find(|known| known.to_ascii_lowercase() == name)
+    {
         Some(known) => format!(r"\{}{{{known}}}", if is_negated { 'P' } else { 'p' }),
         None if name == "word" => (if is_negated { r"\W" } else { r"\w" }).to_owned(),
         None => return Ok(()),
@@ -68,7 +82,11 @@ fn parse_member(reader: &mut Reader) -> Result<String, InvalidRegex> {
     };
     if reader.peek() != Some('-') || matches!(reader.peek_raw(1), Some('[' | ']')) {
         // Emit `:` as a range, or the engine would parse `[[\:digit\:]]` as a POSIX class.
-        return Ok(if first == u32::from(':') { translate_range(first, first, reader.flags) } else { literal(first, reader.flags) });
+        return Ok(if first == u32::from(':') {
+            translate_range(first, first, reader.flags)
+        } else {
+            literal(first, reader.flags)
+        });
     }
     reader.next();
     match parse_element(reader, true)? {
@@ -79,7 +97,11 @@ fn parse_member(reader: &mut Reader) -> Result<String, InvalidRegex> {
 
 fn parse_element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidRegex> {
     // As a bound of a range, `\v` has its older meaning, the vertical tab.
-    if is_in_range && reader.peek() == Some('\\') && reader.peek_raw(1) == Some('v') && reader.eat(r"\v") {
+    if is_in_range
+        && reader.peek() == Some('\\')
+        && reader.peek_raw(1) == Some('v')
+        && reader.eat(r"\v")
+    {
         return Ok(Escaped::CodePoint(0x0b));
     }
     match reader.next() {

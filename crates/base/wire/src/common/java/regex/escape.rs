@@ -4,7 +4,8 @@ use super::error::{InvalidRegex, syntax_error};
 use super::properties::property;
 use super::reader::Reader;
 
-const HORIZONTAL_SPACE: &str = r"\t\x20\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
+const HORIZONTAL_SPACE: &str =
+    r"\t\x20\xa0\x{1680}\x{180e}\x{2000}-\x{200a}\x{202f}\x{205f}\x{3000}";
 const VERTICAL_SPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
 pub(super) enum Escaped {
@@ -16,9 +17,16 @@ pub(super) enum Escaped {
 
 /// Parses an escape sequence after its backslash.
 pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
-    let Some(letter) = reader.next_raw() else { return syntax_error("the expression ends with a backslash") };
+    let Some(letter) = reader.next_raw() else {
+        return syntax_error("the expression ends with a backslash");
+    };
     let is_unicode = reader.flags.unicode_character_class;
-    let set = |members: &str| Ok(Escaped::Set(format!("[{}{members}]", if letter.is_ascii_uppercase() { "^" } else { "" })));
+    let set = |members: &str| {
+        Ok(Escaped::Set(format!(
+            "[{}{members}]",
+            if letter.is_ascii_uppercase() { "^" } else { "" }
+        )))
+    };
     let code_point = match letter {
         'd' | 'D' => return set(if is_unicode { r"\d" } else { "0-9" }),
         's' | 'S' => return set(if is_unicode { r"\s" } else { r"\t-\r\x20" }),
@@ -54,7 +62,8 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
 fn parse_octal(reader: &mut Reader) -> Option<u32> {
     let mut number = reader.digit(8)?;
     for _ in 0..2 {
-        let longer = reader.attempt(|reader| Some(number * 8 + reader.digit(8)?).filter(|longer| *longer <= 0xff));
+        let longer = reader
+            .attempt(|reader| Some(number * 8 + reader.digit(8)?).filter(|longer| *longer <= 0xff));
         number = longer.unwrap_or(number);
     }
     Some(number)
@@ -73,7 +82,9 @@ fn parse_utf16_escape(reader: &mut Reader) -> Option<u32> {
     let first = parse_hex(reader, 4)?;
     let pair = reader.attempt(|reader| {
         let is_high = (0xd800..0xdc00).contains(&first);
-        let low = (is_high && reader.eat(r"\u")).then(|| parse_hex(reader, 4))?.filter(|low| (0xdc00..0xe000).contains(low))?;
+        let low = (is_high && reader.eat(r"\u"))
+            .then(|| parse_hex(reader, 4))?
+            .filter(|low| (0xdc00..0xe000).contains(low))?;
         Some(0x10000 + ((first - 0xd800) << 10) + (low - 0xdc00))
     });
     Some(pair.unwrap_or(first))

@@ -40,7 +40,11 @@ impl Regex {
     pub fn new(expression: &str) -> Result<Regex, InvalidRegex> {
         let (program, facts) = compile(expression, MatchMode::Part, Precision::Quick)?;
         let part = [OnceLock::from(Some(program)), OnceLock::new()];
-        Ok(Regex { expression: expression.to_owned(), facts, programs: Box::new([part, Default::default(), Default::default()]) })
+        Ok(Regex {
+            expression: expression.to_owned(),
+            facts,
+            programs: Box::new([part, Default::default(), Default::default()]),
+        })
     }
 
     /// Returns the number of groups, without the whole match.
@@ -64,7 +68,10 @@ impl Regex {
 
     /// Returns the byte ranges of the matches from left to right. Java also finds an empty match
     /// directly after a match, so `.*` matches twice.
-    pub fn places<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Result<Range<usize>, TooSlow>> {
+    pub fn places<'a>(
+        &'a self,
+        text: &'a [u8],
+    ) -> impl Iterator<Item = Result<Range<usize>, TooSlow>> {
         self.search(text, |program, input| {
             let found = program.find_input(input).map_err(|_| TooSlow)?;
             Ok(found.map(|found| (found.range(), found.range())))
@@ -72,30 +79,52 @@ impl Regex {
     }
 
     /// Returns the matches at [`Regex::places`] with their groups.
-    pub fn find_all<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Result<RegexMatch<'a>, TooSlow>> {
+    pub fn find_all<'a>(
+        &'a self,
+        text: &'a str,
+    ) -> impl Iterator<Item = Result<RegexMatch<'a>, TooSlow>> {
         self.search(text.as_bytes(), move |program, input| {
-            let Some(captures) = program.captures_input(input).map_err(|_| TooSlow)? else { return Ok(None) };
-            let groups = (0..=self.group_count()).map(|number| text.get(captures.get(number)?.range())).collect();
-            Ok(captures.get(0).map(|whole| (whole.range(), RegexMatch { place: whole.range(), groups })))
+            let Some(captures) = program.captures_input(input).map_err(|_| TooSlow)? else {
+                return Ok(None);
+            };
+            let groups = (0..=self.group_count())
+                .map(|number| text.get(captures.get(number)?.range()))
+                .collect();
+            Ok(captures.get(0).map(|whole| {
+                (
+                    whole.range(),
+                    RegexMatch {
+                        place: whole.range(),
+                        groups,
+                    },
+                )
+            }))
         })
     }
 
     fn is_match(&self, extent: MatchMode, text: &[u8]) -> Result<bool, TooSlow> {
-        self.program(extent, self.facts.precision_for(text))?.is_match(text).map_err(|_| TooSlow)
+        self.program(extent, self.facts.precision_for(text))?
+            .is_match(text)
+            .map_err(|_| TooSlow)
     }
 
     /// Calls `find` at the start of the input, and again after each match.
     fn search<'a, T>(
         &'a self,
         text: &'a [u8],
-        find: impl Fn(&fancy_regex::Regex, RegexInput<'a, [u8]>) -> Result<Option<(Range<usize>, T)>, TooSlow>,
+        find: impl Fn(
+            &fancy_regex::Regex,
+            RegexInput<'a, [u8]>,
+        ) -> Result<Option<(Range<usize>, T)>, TooSlow>,
     ) -> impl Iterator<Item = Result<T, TooSlow>> {
         let precision = self.facts.precision_for(text);
         let find_from = move |(start, extent): (usize, MatchMode)| {
             let input = RegexInput::new(text).from_pos(start);
             let program = self.program(extent, precision)?;
             // Both programs agree on whether there is a match, and the quick one fails faster.
-            if self.facts.repeats_empty_text && program.is_match_input(input.clone()).map_err(|_| TooSlow)? {
+            if self.facts.repeats_empty_text
+                && program.is_match_input(input.clone()).map_err(|_| TooSlow)?
+            {
                 return find(self.program(extent, Precision::Exact)?, input);
             }
             find(program, input)
@@ -119,18 +148,39 @@ impl Regex {
             return Some((place.end, MatchMode::LaterPart));
         }
         let ahead = &text[place.end..text.len().min(place.end + 4)];
-        let width = ahead.utf8_chunks().next()?.valid().chars().next().map_or(1, char::len_utf8);
+        let width = ahead
+            .utf8_chunks()
+            .next()?
+            .valid()
+            .chars()
+            .next()
+            .map_or(1, char::len_utf8);
         Some((place.end + width, MatchMode::Part))
     }
 
-    fn program(&self, extent: MatchMode, precision: Precision) -> Result<&fancy_regex::Regex, TooSlow> {
+    fn program(
+        &self,
+        extent: MatchMode,
+        precision: Precision,
+    ) -> Result<&fancy_regex::Regex, TooSlow> {
         // The pattern has compiled once, so this variant can only fail by exceeding a limit.
-        let compiled = || compile(&self.expression, extent, precision).ok().map(|(program, _)| program);
-        self.programs[extent as usize][precision as usize].get_or_init(compiled).as_ref().ok_or(TooSlow)
+        let compiled = || {
+            compile(&self.expression, extent, precision)
+                .ok()
+                .map(|(program, _)| program)
+        };
+        self.programs[extent as usize][precision as usize]
+            .get_or_init(compiled)
+            .as_ref()
+            .ok_or(TooSlow)
     }
 }
 
-fn compile(expression: &str, extent: MatchMode, precision: Precision) -> Result<(fancy_regex::Regex, PatternInfo), InvalidRegex> {
+fn compile(
+    expression: &str,
+    extent: MatchMode,
+    precision: Precision,
+) -> Result<(fancy_regex::Regex, PatternInfo), InvalidRegex> {
     let (translation, facts) = translate(expression, precision)?;
     let translation = match extent {
         MatchMode::Part => translation,
@@ -141,9 +191,16 @@ fn compile(expression: &str, extent: MatchMode, precision: Precision) -> Result<
         .bytes_mode(BytesMode::UnicodeBytes)
         .backref_fold(facts.reference_case.map(Case::fold))
         // Without `seek`, every failed start position would count towards the backtracking limit.
-        .seek(precision == Precision::Exact && extent == MatchMode::Part && !facts.continues_last_match)
+        .seek(
+            precision == Precision::Exact
+                && extent == MatchMode::Part
+                && !facts.continues_last_match,
+        )
         .build();
-    Ok((program.map_err(|error| InvalidRegex(error_message(&error)))?, facts))
+    Ok((
+        program.map_err(|error| InvalidRegex(error_message(&error)))?,
+        facts,
+    ))
 }
 
 /// Formats an error without its position, which refers to the translated pattern.

@@ -8,17 +8,27 @@ use super::reader::{Flags, Reader};
 /// `tests/golden/regex/Cases.java` prints it.
 const BLOCKS: &str = include_str!("blocks.txt");
 
-const CATEGORIES: &str = "C Cc Cf Cn Co L LC Ll Lm Lo Lt Lu M Mc Me Mn N Nd Nl No P Pc Pd Pe Pf Pi Po Ps S Sc Sk Sm So Z Zl Zp Zs";
+const CATEGORIES: &str = "C Cc Cf Cn Co L LC Ll Lm Lo Lt Lu M Mc Me Mn N Nd Nl No P Pc Pd Pe Pf Pi \
+                          Po Ps S Sc Sk Sm So Z Zl Zp Zs";
 const ANY_CASE: &str = r"\p{Lowercase}\p{Uppercase}\p{Lt}";
 const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x{9f}\p{Cf}";
 
 /// Parses the property after `\p`: one letter, or a name in braces.
 pub(super) fn property(reader: &mut Reader) -> Result<String, InvalidRegex> {
-    let name = if reader.eat("{") { reader.until('}') } else { reader.next().map(String::from) };
-    let Some(name) = name else { return syntax_error(r"unclosed \p{…}") };
+    let name = if reader.eat("{") {
+        reader.until('}')
+    } else {
+        reader.next().map(String::from)
+    };
+    let Some(name) = name else {
+        return syntax_error(r"unclosed \p{…}");
+    };
     match java_property(&name, reader.flags).or_else(|| non_java_property(&name, reader.flags)) {
         Some(members) => Ok(members),
-        None => syntax_error(format!("unknown character property {}", name.escape_debug())),
+        None => syntax_error(format!(
+            "unknown character property {}",
+            name.escape_debug()
+        )),
     }
 }
 
@@ -36,15 +46,24 @@ fn java_property(name: &str, flags: Flags) -> Option<String> {
         return block(name);
     }
     if let Some(name) = name.strip_prefix("Is") {
-        return binary_property(name, any_case).or_else(|| category(name, any_case)).or_else(|| script(name));
+        return binary_property(name, any_case)
+            .or_else(|| category(name, any_case))
+            .or_else(|| script(name));
     }
-    unicode_posix(name, any_case).filter(|_| flags.unicode_character_class).or_else(|| category(name, any_case))
+    unicode_posix(name, any_case)
+        .filter(|_| flags.unicode_character_class)
+        .or_else(|| category(name, any_case))
 }
 
 /// Resolves unambiguous Unicode property names that Java rejects, such as `Greek` and `Letter`.
 fn non_java_property(name: &str, flags: Flags) -> Option<String> {
-    let (name, negation) = name.strip_prefix('^').map_or((name, ""), |name| (name, "^"));
-    Some(format!("[{negation}{}]", binary_property(name, flags.case_insensitive).or_else(|| engine_property(name))?))
+    let (name, negation) = name
+        .strip_prefix('^')
+        .map_or((name, ""), |name| (name, "^"));
+    Some(format!(
+        "[{negation}{}]",
+        binary_property(name, flags.case_insensitive).or_else(|| engine_property(name))?
+    ))
 }
 
 /// Resolves a case-sensitive category name that needs no prefix.
@@ -53,27 +72,37 @@ fn category(name: &str, any_case: bool) -> Option<String> {
         "Lu" | "Ll" | "Lt" if any_case => r"\p{LC}",
         "Lower" | "Upper" if any_case => "A-Za-z",
         "javaLowerCase" | "javaUpperCase" | "javaTitleCase" if any_case => ANY_CASE,
-        _ if CATEGORIES.split(' ').any(|category| category == name) => return Some(format!(r"\p{{gc={name}}}")),
+        _ if CATEGORIES.split(' ').any(|category| category == name) => {
+            return Some(format!(r"\p{{gc={name}}}"));
+        }
         "Cs" => EMPTY_CLASS,
         "LD" | "javaLetterOrDigit" => r"\p{L}\p{Nd}",
         "L1" => r"\x00-\x{ff}",
         "all" => r"\x00-\x{10ffff}",
-        "ASCII" | "Alnum" | "Alpha" | "Blank" | "Cntrl" | "Digit" | "Graph" | "Lower" | "Print" | "Punct" | "Space" | "Upper"
-        | "XDigit" => return Some(format!("[:{}:]", name.to_ascii_lowercase())),
+        "ASCII" | "Alnum" | "Alpha" | "Blank" | "Cntrl" | "Digit" | "Graph" | "Lower" | "Print"
+        | "Punct" | "Space" | "Upper" | "XDigit" => {
+            return Some(format!("[:{}:]", name.to_ascii_lowercase()));
+        }
         "javaAlphabetic" => r"\p{Alphabetic}",
         "javaDefined" => r"\P{Cn}",
         "javaDigit" => r"\p{Nd}",
         "javaIdentifierIgnorable" => IGNORABLE,
         "javaIdeographic" => r"\p{Ideographic}",
         "javaISOControl" => r"\p{Cc}",
-        "javaJavaIdentifierPart" => return Some(format!(r"\p{{L}}\p{{Nl}}\p{{gc=Sc}}\p{{Pc}}\p{{Nd}}\p{{Mc}}\p{{Mn}}{IGNORABLE}")),
+        "javaJavaIdentifierPart" => {
+            return Some(format!(
+                r"\p{{L}}\p{{Nl}}\p{{gc=Sc}}\p{{Pc}}\p{{Nd}}\p{{Mc}}\p{{Mn}}{IGNORABLE}"
+            ));
+        }
         "javaJavaIdentifierStart" => r"\p{L}\p{Nl}\p{gc=Sc}\p{Pc}",
         "javaLetter" => r"\p{L}",
         "javaLowerCase" => r"\p{Lowercase}",
         "javaMirrored" => r"\p{Bidi_Mirrored}",
         "javaSpaceChar" => r"\p{Z}",
         "javaTitleCase" => r"\p{Lt}",
-        "javaUnicodeIdentifierPart" => return Some(format!(r"\p{{ID_Continue}}\x{{2e2f}}{IGNORABLE}")),
+        "javaUnicodeIdentifierPart" => {
+            return Some(format!(r"\p{{ID_Continue}}\x{{2e2f}}{IGNORABLE}"));
+        }
         "javaUnicodeIdentifierStart" => r"\p{ID_Start}\x{2e2f}",
         "javaUpperCase" => r"\p{Uppercase}",
         "javaWhitespace" => r"\t-\r\x1c-\x1f[\p{Z}&&[^\x{a0}\x{2007}\x{202f}]]",
@@ -95,9 +124,13 @@ fn binary_property(name: &str, any_case: bool) -> Option<String> {
         "whitespace" | "white_space" => posix("space"),
         "titlecase" => category("javaTitleCase", any_case),
         "word" => Some(r"\w".to_owned()),
-        "assigned" | "ideographic" | "joincontrol" | "join_control" | "letter" | "noncharactercodepoint" | "noncharacter_code_point" => {
-            engine_property(name)
-        }
+        "assigned"
+        | "ideographic"
+        | "joincontrol"
+        | "join_control"
+        | "letter"
+        | "noncharactercodepoint"
+        | "noncharacter_code_point" => engine_property(name),
         _ => posix(name),
     }
 }
@@ -136,13 +169,17 @@ fn block(name: &str) -> Option<String> {
         let mut words = line.split(' ');
         let mut bound = || u32::from_str_radix(words.next()?, 16).ok();
         let (first, last) = (bound()?, bound()?);
-        words.any(|known| known.eq_ignore_ascii_case(&name)).then(|| translate_range(first, last, Flags::default()))
+        words
+            .any(|known| known.eq_ignore_ascii_case(&name))
+            .then(|| translate_range(first, last, Flags::default()))
     })
 }
 
 /// Returns the engine's set of this name, if it has one.
 fn engine_property(name: &str) -> Option<String> {
-    let is_name = name.chars().all(|character| character.is_ascii_alphanumeric() || " _-=:.!".contains(character));
+    let is_name = name
+        .chars()
+        .all(|character| character.is_ascii_alphanumeric() || " _-=:.!".contains(character));
     let members = format!(r"\p{{{name}}}");
     // With `{0}` the engine validates the property name without compiling the class.
     (is_name && regex::Regex::new(&format!("{members}{{0}}")).is_ok()).then_some(members)

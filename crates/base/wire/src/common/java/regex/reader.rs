@@ -21,7 +21,11 @@ pub(super) struct Flags {
 impl Flags {
     /// Returns the case-insensitivity mode, if any.
     pub(super) fn ignored_case(self) -> Option<Case> {
-        self.case_insensitive.then_some(if self.unicode_case { Case::Unicode } else { Case::Ascii })
+        self.case_insensitive.then_some(if self.unicode_case {
+            Case::Unicode
+        } else {
+            Case::Ascii
+        })
     }
 }
 
@@ -34,7 +38,12 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(expression: &str) -> Reader {
-        Reader { characters: expand_quoted_literals(expression), at: 0, depth: 0, flags: Flags::default() }
+        Reader {
+            characters: expand_quoted_literals(expression),
+            at: 0,
+            depth: 0,
+            flags: Flags::default(),
+        }
     }
 
     /// Peeks `ahead` characters past the next one, without skipping `(?x)` whitespace or comments.
@@ -63,7 +72,12 @@ impl Reader {
 
     /// Consumes `text` if it comes next.
     pub(super) fn eat(&mut self, text: &str) -> bool {
-        self.attempt(|reader| text.chars().all(|expected| reader.next() == Some(expected)).then_some(())).is_some()
+        self.attempt(|reader| {
+            text.chars()
+                .all(|expected| reader.next() == Some(expected))
+                .then_some(())
+        })
+        .is_some()
     }
 
     /// Runs `read`, and rewinds if it fails.
@@ -82,7 +96,8 @@ impl Reader {
 
     /// Parses a run of digits, saturating on overflow.
     pub(super) fn number(&mut self, radix: u32) -> Option<u32> {
-        std::iter::from_fn(|| self.digit(radix)).reduce(|number, digit| number.saturating_mul(radix).saturating_add(digit))
+        std::iter::from_fn(|| self.digit(radix))
+            .reduce(|number, digit| number.saturating_mul(radix).saturating_add(digit))
     }
 
     /// Consumes input through the next `end`, and returns the part before it.
@@ -99,7 +114,11 @@ impl Reader {
     /// Enters a group or class. The depth is limited, because parsing recurses.
     pub(super) fn descend(&mut self) -> Result<(), InvalidRegex> {
         self.depth += 1;
-        if self.depth > MAX_DEPTH { syntax_error(TOO_DEEP) } else { Ok(()) }
+        if self.depth > MAX_DEPTH {
+            syntax_error(TOO_DEEP)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn ascend(&mut self) {
@@ -111,15 +130,26 @@ impl Reader {
     }
 
     fn skip_comment(&mut self) {
-        let ends: &[char] = if self.flags.unix_lines { &['\n'] } else { &['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'] };
-        self.at += self.characters[self.at..].iter().take_while(|character| !ends.contains(character)).count();
+        let ends: &[char] = if self.flags.unix_lines {
+            &['\n']
+        } else {
+            &['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}']
+        };
+        self.at += self.characters[self.at..]
+            .iter()
+            .take_while(|character| !ends.contains(character))
+            .count();
     }
 }
 
 /// Appends to a translation with a size check, because a pattern can expand a thousandfold.
 pub(super) fn append(translation: &mut String, more: &str) -> Result<(), InvalidRegex> {
     translation.push_str(more);
-    if translation.len() > MAX_TRANSLATION_BYTES { syntax_error(TOO_LARGE) } else { Ok(()) }
+    if translation.len() > MAX_TRANSLATION_BYTES {
+        syntax_error(TOO_LARGE)
+    } else {
+        Ok(())
+    }
 }
 
 /// Replaces `\Q…\E` by escapes. Without `\E` the whole rest is quoted.

@@ -21,14 +21,24 @@ pub enum MissingGroup {
 
 impl Regex {
     /// Parses a replacement string for this regex.
-    pub fn replacement(&self, text: &str, missing: MissingGroup) -> Result<Replacement, &'static str> {
+    pub fn replacement(
+        &self,
+        text: &str,
+        missing: MissingGroup,
+    ) -> Result<Replacement, &'static str> {
         let (mut characters, mut pieces) = (text.chars(), Vec::new());
         while let Some(character) = characters.next() {
             pieces.push(match character {
-                '\\' => Piece::Literal(characters.next().ok_or("the replacement must not end with a backslash")?.into()),
+                '\\' => Piece::Literal(
+                    characters
+                        .next()
+                        .ok_or("the replacement must not end with a backslash")?
+                        .into(),
+                ),
                 '$' => {
                     let reference = self.reference(characters.as_str(), missing);
-                    let (piece, rest) = reference.ok_or("a $ in the replacement must name a group of the pattern")?;
+                    let (piece, rest) = reference
+                        .ok_or("a $ in the replacement must name a group of the pattern")?;
                     characters = rest.chars();
                     piece
                 }
@@ -39,7 +49,12 @@ impl Regex {
     }
 
     /// Replaces the first match, or `all`.
-    pub fn replace(&self, text: &str, replacement: &Replacement, all: bool) -> Result<String, TooSlow> {
+    pub fn replace(
+        &self,
+        text: &str,
+        replacement: &Replacement,
+        all: bool,
+    ) -> Result<String, TooSlow> {
         let (mut replaced, mut copied) = (String::new(), 0);
         for found in self.find_all(text).take(if all { usize::MAX } else { 1 }) {
             let found = found?;
@@ -57,8 +72,15 @@ impl Regex {
             return Some((Piece::Group(self.group_named(name)?), rest));
         }
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-        let number = |end: usize| text[..end].parse().ok().filter(|number| *number <= self.group_count());
-        let longest = (1..=digits).map_while(|end| Some((Piece::Group(number(end)?), &text[end..]))).last();
+        let number = |end: usize| {
+            text[..end]
+                .parse()
+                .ok()
+                .filter(|number| *number <= self.group_count())
+        };
+        let longest = (1..=digits)
+            .map_while(|end| Some((Piece::Group(number(end)?), &text[end..])))
+            .last();
         let is_literal = missing == MissingGroup::Literal && digits > 0 && self.group_count() > 0;
         longest.or(is_literal.then_some((Piece::Literal('$'.into()), text)))
     }

@@ -29,7 +29,13 @@ const GRAPHEME: &str = concat!(
 );
 
 /// Assertions that Java rejects but the engine supports with the same syntax.
-const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{start-half}", r"\b{end-half}"];
+const FOREIGN_ASSERTIONS: [&str; 5] = [
+    r"\K",
+    r"\b{start}",
+    r"\b{end}",
+    r"\b{start-half}",
+    r"\b{end-half}",
+];
 
 /// Properties of an expression that are collected during translation.
 #[derive(Clone, Debug, Default)]
@@ -48,13 +54,26 @@ pub(super) struct PatternInfo {
 
 impl PatternInfo {
     pub(super) fn precision_for(&self, text: &[u8]) -> Precision {
-        if self.blind_spots.cover(text) { Precision::Exact } else { Precision::Quick }
+        if self.blind_spots.cover(text) {
+            Precision::Exact
+        } else {
+            Precision::Quick
+        }
     }
 }
 
-pub(super) fn translate(expression: &str, precision: Precision) -> Result<(String, PatternInfo), InvalidRegex> {
+pub(super) fn translate(
+    expression: &str,
+    precision: Precision,
+) -> Result<(String, PatternInfo), InvalidRegex> {
     let reader = Reader::new(expression);
-    let mut translator = Translator { reader, precision, facts: PatternInfo::default(), highest_reference: 0, costly_escapes: 0 };
+    let mut translator = Translator {
+        reader,
+        precision,
+        facts: PatternInfo::default(),
+        highest_reference: 0,
+        costly_escapes: 0,
+    };
     let whole = translator.alternatives()?;
     if translator.reader.peek().is_some() {
         return syntax_error("unopened group");
@@ -63,7 +82,10 @@ pub(super) fn translate(expression: &str, precision: Precision) -> Result<(Strin
         return syntax_error(TOO_LARGE);
     }
     if translator.highest_reference > translator.facts.group_count {
-        return syntax_error(format!("there is no group {} to refer to", translator.highest_reference));
+        return syntax_error(format!(
+            "there is no group {} to refer to",
+            translator.highest_reference
+        ));
     }
     Ok((whole.text, translator.facts))
 }
@@ -78,11 +100,19 @@ struct Fragment {
 
 impl Fragment {
     fn consuming(text: impl Into<String>) -> Fragment {
-        Fragment { text: text.into(), can_be_empty: false, has_choices: false }
+        Fragment {
+            text: text.into(),
+            can_be_empty: false,
+            has_choices: false,
+        }
     }
 
     fn maybe_empty(text: impl Into<String>) -> Fragment {
-        Fragment { text: text.into(), can_be_empty: true, has_choices: false }
+        Fragment {
+            text: text.into(),
+            can_be_empty: true,
+            has_choices: false,
+        }
     }
 }
 
@@ -128,14 +158,23 @@ impl Translator {
     /// Returns `None` for a group that only sets flags.
     fn atom(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         // Java allows a count without an operand, so the `{3}` in `a{2}{3}` is a no-op.
-        if self.reader.peek_raw(1) != Some(',') && self.reader.attempt(parse_counted_repeat).is_some() {
+        if self.reader.peek_raw(1) != Some(',')
+            && self.reader.attempt(parse_counted_repeat).is_some()
+        {
             let _ = self.reader.eat("?") || self.reader.eat("+");
             return Ok(None);
         }
-        if let Some(assertion) = FOREIGN_ASSERTIONS.into_iter().find(|assertion| self.reader.eat(assertion)) {
+        if let Some(assertion) = FOREIGN_ASSERTIONS
+            .into_iter()
+            .find(|assertion| self.reader.eat(assertion))
+        {
             return Ok(Some(Fragment::maybe_empty(assertion)));
         }
-        let (flags, precision, anchors) = (self.reader.flags, self.precision, &mut self.facts.blind_spots);
+        let (flags, precision, anchors) = (
+            self.reader.flags,
+            self.precision,
+            &mut self.facts.blind_spots,
+        );
         Ok(Some(match self.reader.next().unwrap_or_default() {
             '(' => return self.group(),
             '[' => Fragment::consuming(parse_class(&mut self.reader)?),
@@ -147,7 +186,9 @@ impl Translator {
             '^' => Fragment::maybe_empty(r"\A"),
             '$' if flags.multiline => Fragment::maybe_empty(anchors.line_end(flags, precision)),
             '$' => Fragment::maybe_empty(anchors.last_line_end(flags, precision)),
-            operator @ ('*' | '+' | '?') => return syntax_error(format!("{operator} has nothing to repeat")),
+            operator @ ('*' | '+' | '?') => {
+                return syntax_error(format!("{operator} has nothing to repeat"));
+            }
             // Java rejects a `{` that starts no quantifier. Here it is a literal, to match JSON.
             character => Fragment::consuming(literal(character.into(), flags)),
         }))
@@ -155,7 +196,9 @@ impl Translator {
 
     /// Parses the optional quantifier after an atom.
     fn repeated(&mut self, atom: Fragment) -> Result<Fragment, InvalidRegex> {
-        let Some((min, max)) = self.reader.attempt(quantifier) else { return Ok(atom) };
+        let Some((min, max)) = self.reader.attempt(quantifier) else {
+            return Ok(atom);
+        };
         if max.is_some_and(|max| max < min) || max.unwrap_or(min) > i32::MAX.unsigned_abs() {
             return syntax_error("invalid repetition count");
         }
@@ -166,26 +209,39 @@ impl Translator {
         let body = match atom.text.as_str() {
             LINE_BREAK => REPEATED_LINE_BREAK.to_owned(),
             // Java does not backtrack into a deterministic loop body, and treats `\R` as one.
-            text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => format!("(?>{text})"),
+            text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => {
+                format!("(?>{text})")
+            }
             // Any look-around makes the engine run the loop by backtracking.
-            text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{EMPTY_CLASS})|{EMPTY_CLASS})"),
+            text if is_empty_loop && self.precision == Precision::Exact => {
+                format!("(?:{text}(?!{EMPTY_CLASS})|{EMPTY_CLASS})")
+            }
             // The engine cannot repeat a bare assertion, so wrap it in an alternation.
             text if atom.can_be_empty => format!("(?:{text}|{EMPTY_CLASS})"),
             _ => atom.text,
         };
-        let mode = ["?", "+"].into_iter().find(|mode| self.reader.eat(mode)).unwrap_or_default();
+        let mode = ["?", "+"]
+            .into_iter()
+            .find(|mode| self.reader.eat(mode))
+            .unwrap_or_default();
         if max == Some(0) {
             // Avoid `{0}`, which can make the engine misnumber later groups.
             return Ok(Fragment::maybe_empty(format!("(?:{EMPTY_CLASS}{body})?")));
         }
         let max = max.map(|max| max.to_string()).unwrap_or_default();
-        Ok(Fragment { text: format!("{body}{{{min},{max}}}{mode}"), can_be_empty: atom.can_be_empty || min == 0, has_choices })
+        Ok(Fragment {
+            text: format!("{body}{{{min},{max}}}{mode}"),
+            can_be_empty: atom.can_be_empty || min == 0,
+            has_choices,
+        })
     }
 
     /// Parses a group after its opening `(`.
     fn group(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         let outer_flags = self.reader.flags;
-        let look_around = ["?=", "?!", "?<=", "?<!"].into_iter().find(|opening| self.reader.eat(opening));
+        let look_around = ["?=", "?!", "?<=", "?<!"]
+            .into_iter()
+            .find(|opening| self.reader.eat(opening));
         let opening = if let Some(opening) = look_around {
             opening
         } else if self.reader.eat("?>") {
@@ -199,7 +255,10 @@ impl Translator {
         } else if self.reader.eat("?(") {
             &self.condition()?
         } else if !self.reader.flags.comments && self.reader.eat("?#") {
-            return self.reader.until(')').map_or_else(|| syntax_error(UNCLOSED_GROUP), |_| Ok(None));
+            return self
+                .reader
+                .until(')')
+                .map_or_else(|| syntax_error(UNCLOSED_GROUP), |_| Ok(None));
         } else if self.reader.eat("?") {
             if self.flags()? == ')' {
                 return Ok(None);
@@ -217,7 +276,11 @@ impl Translator {
         self.reader.ascend();
         self.reader.flags = outer_flags;
         let can_be_empty = inner.can_be_empty || look_around.is_some() || opening.starts_with("?(");
-        Ok(Some(Fragment { text: format!("({opening}{})", inner.text), can_be_empty, ..inner }))
+        Ok(Some(Fragment {
+            text: format!("({opening}{})", inner.text),
+            can_be_empty,
+            ..inner
+        }))
     }
 
     /// Reads the number in `(?(1)yes|no)`, which Java refuses, and returns the group's opening.
@@ -233,7 +296,9 @@ impl Translator {
     fn flags(&mut self) -> Result<char, InvalidRegex> {
         let mut is_on = true;
         loop {
-            let Some(letter) = self.reader.next() else { return syntax_error(UNCLOSED_GROUP) };
+            let Some(letter) = self.reader.next() else {
+                return syntax_error(UNCLOSED_GROUP);
+            };
             let flags = &mut self.reader.flags;
             match letter {
                 ')' | ':' => return Ok(letter),
@@ -256,7 +321,12 @@ impl Translator {
     fn named_group(&mut self, end: char) -> Result<&'static str, InvalidRegex> {
         let name = self.name(end)?;
         self.facts.group_count += 1;
-        if self.facts.group_names.insert(name.clone(), self.facts.group_count).is_some() {
+        if self
+            .facts
+            .group_names
+            .insert(name.clone(), self.facts.group_count)
+            .is_some()
+        {
             return syntax_error(format!("two groups have the name {name}"));
         }
         Ok("")
@@ -264,14 +334,24 @@ impl Translator {
 
     /// Parses a group name. This is more lenient than Java's ASCII letters and digits.
     fn name(&mut self, end: char) -> Result<String, InvalidRegex> {
-        let is_name = |name: &String| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter));
-        self.reader.until(end).filter(is_name).map_or_else(|| syntax_error("invalid group name"), Ok)
+        let is_name = |name: &String| {
+            !name.is_empty()
+                && name
+                    .chars()
+                    .all(|letter| letter.is_alphanumeric() || "_-.".contains(letter))
+        };
+        self.reader
+            .until(end)
+            .filter(is_name)
+            .map_or_else(|| syntax_error("invalid group name"), Ok)
     }
 
     /// Parses an escape sequence outside a character class.
     fn escape(&mut self) -> Result<Fragment, InvalidRegex> {
         let (flags, precision) = (self.reader.flags, self.precision);
-        let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) = self.reader.peek_raw(0) else {
+        let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) =
+            self.reader.peek_raw(0)
+        else {
             return Ok(Fragment::consuming(match escape(&mut self.reader)? {
                 Escaped::CodePoint(code_point) => literal(code_point, flags),
                 Escaped::Set(set) => set,
@@ -279,14 +359,20 @@ impl Translator {
         };
         self.reader.next_raw();
         self.facts.continues_last_match |= letter == 'G';
-        self.costly_escapes += usize::from(letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact));
+        self.costly_escapes += usize::from(
+            letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact),
+        );
         Ok(match letter {
             // Wrap a nested `\G`, whose failure would end the search even in an optional group.
             'G' if self.reader.is_nested() => Fragment::maybe_empty(r"(?!(?!\G))"),
             'A' | 'G' | 'z' => Fragment::maybe_empty(format!(r"\{letter}")),
             'Z' => Fragment::maybe_empty(self.facts.blind_spots.last_line_end(flags, precision)),
             'b' if self.reader.eat("{g}") => return syntax_error(r"\b{g} is not supported"),
-            'b' | 'B' => Fragment::maybe_empty(self.facts.blind_spots.word_boundary(letter == 'B', flags, precision)),
+            'b' | 'B' => Fragment::maybe_empty(self.facts.blind_spots.word_boundary(
+                letter == 'B',
+                flags,
+                precision,
+            )),
             'R' => Fragment::consuming(LINE_BREAK),
             'X' => Fragment::consuming(GRAPHEME),
             'k' if self.reader.eat("<") => self.named_reference('>')?,
@@ -299,7 +385,9 @@ impl Translator {
     /// Parses a back-reference, using the longest number that refers to an already opened group.
     fn numbered_reference(&mut self, mut number: usize) -> Result<Fragment, InvalidRegex> {
         let groups = self.facts.group_count;
-        while let Some(longer) = self.reader.attempt(|reader| Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)) {
+        while let Some(longer) = self.reader.attempt(|reader| {
+            Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)
+        }) {
             number = longer;
         }
         self.reference(number)
@@ -307,7 +395,13 @@ impl Translator {
 
     fn named_reference(&mut self, end: char) -> Result<Fragment, InvalidRegex> {
         let name = self.name(end)?;
-        match self.facts.group_names.get(&name).copied().or(name.parse().ok().filter(|number| *number > 0)) {
+        match self
+            .facts
+            .group_names
+            .get(&name)
+            .copied()
+            .or(name.parse().ok().filter(|number| *number > 0))
+        {
             Some(number) => self.reference(number),
             None => syntax_error(format!("there is no group {name} to refer to")),
         }
@@ -315,7 +409,9 @@ impl Translator {
 
     fn reference(&mut self, number: usize) -> Result<Fragment, InvalidRegex> {
         self.highest_reference = self.highest_reference.max(number);
-        let Some(case) = self.reader.flags.ignored_case() else { return Ok(Fragment::maybe_empty(format!(r"\k<{number}>"))) };
+        let Some(case) = self.reader.flags.ignored_case() else {
+            return Ok(Fragment::maybe_empty(format!(r"\k<{number}>")));
+        };
         if *self.facts.reference_case.get_or_insert(case) != case {
             return syntax_error("back-references under both (?i) and (?iu) are not supported");
         }
@@ -324,18 +420,24 @@ impl Translator {
 }
 
 fn quantifier(reader: &mut Reader) -> Option<RepeatBounds> {
-    reader.attempt(parse_counted_repeat).or_else(|| match reader.next()? {
-        '?' => Some((0, Some(1))),
-        '*' => Some((0, None)),
-        '+' => Some((1, None)),
-        _ => None,
-    })
+    reader
+        .attempt(parse_counted_repeat)
+        .or_else(|| match reader.next()? {
+            '?' => Some((0, Some(1))),
+            '*' => Some((0, None)),
+            '+' => Some((1, None)),
+            _ => None,
+        })
 }
 
 /// Parses `{2}`, `{2,}` or `{2,5}`. Unlike Java, also accepts `{,5}`.
 fn parse_counted_repeat(reader: &mut Reader) -> Option<RepeatBounds> {
     reader.eat("{").then_some(())?;
     let min = reader.number(10);
-    let max = if reader.eat(",") { reader.number(10) } else { Some(min?) };
+    let max = if reader.eat(",") {
+        reader.number(10)
+    } else {
+        Some(min?)
+    };
     reader.eat("}").then_some((min.unwrap_or(0), max))
 }

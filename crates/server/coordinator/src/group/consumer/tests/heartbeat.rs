@@ -1,7 +1,9 @@
 //! Tests of consumer group heartbeats: joins, reconciliation, fencing, static members, regexes.
 
 use ottla_log::metadata::delta::MetadataDelta;
-use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 
 use super::*;
 use crate::group::modern::MemberState;
@@ -15,24 +17,47 @@ fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
 fn first_member_gets_all_partitions_immediately() {
     let mut h = harness();
     let response = h.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
-    assert_eq!((response.member_epoch, response.heartbeat_interval_ms), (2, 5_000));
-    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 9);
+    assert_eq!(
+        (response.member_epoch, response.heartbeat_interval_ms),
+        (2, 5_000)
+    );
+    assert_eq!(
+        count_partitions(&to_topic_partitions(
+            response.assignment.expect("an assignment")
+        )),
+        9
+    );
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
     // Nothing has changed, so no record is written and the assignment is not repeated.
     let written = h.log.len();
-    let response = h.heartbeat_ok(ConsumerGroupHeartbeatRequest { topic_partitions: None, ..leave_heartbeat("a", 2) });
+    let response = h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+        topic_partitions: None,
+        ..leave_heartbeat("a", 2)
+    });
     assert_eq!((response.assignment, h.log.len()), (None, written));
 }
 
 #[test]
 fn a_partition_moves_only_after_its_owner_has_given_it_up() {
     let mut h = harness();
-    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .assignment
+            .expect("an assignment"),
+    );
     h.advance(1_000);
     // The new member waits, because the first one still has all partitions.
     let response = h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 0);
-    assert_eq!(h.consumer_group().member("b").expect("a member").state, MemberState::UnreleasedPartitions);
+    assert_eq!(
+        count_partitions(&to_topic_partitions(
+            response.assignment.expect("an assignment")
+        )),
+        0
+    );
+    assert_eq!(
+        h.consumer_group().member("b").expect("a member").state,
+        MemberState::UnreleasedPartitions
+    );
     let response = h.heartbeat_ok(member_heartbeat("a", 2, &all));
     let kept = to_topic_partitions(response.assignment.expect("an assignment"));
     assert_eq!((response.member_epoch, count_partitions(&kept)), (2, 3));
@@ -53,7 +78,12 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
     let response = h.heartbeat_ok(member_heartbeat("a", 2, &kept));
     assert_eq!((response.member_epoch, response.assignment), (3, None));
     let response = h.heartbeat_ok(member_heartbeat("b", 3, &TopicPartitions::new()));
-    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 3);
+    assert_eq!(
+        count_partitions(&to_topic_partitions(
+            response.assignment.expect("an assignment")
+        )),
+        3
+    );
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
@@ -76,7 +106,11 @@ fn assignments_are_not_computed_more_often_than_the_interval_allows() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 2, "the interval is a second");
+    assert_eq!(
+        h.consumer_group().common().assignment_epoch(),
+        2,
+        "the interval is a second"
+    );
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Assigning);
     h.advance(1_000);
     h.heartbeat_ok(member_heartbeat("b", 2, &TopicPartitions::new()));
@@ -91,7 +125,11 @@ fn assignments_do_not_wait_for_a_clock_that_was_set_back() {
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
     h.heartbeat_ok(join_heartbeat("c", &["foo"]));
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 3, "the interval is a second by the new time");
+    assert_eq!(
+        h.consumer_group().common().assignment_epoch(),
+        3,
+        "the interval is a second by the new time"
+    );
     h.advance(1_000);
     h.heartbeat_ok(member_heartbeat("c", 3, &TopicPartitions::new()));
     assert_eq!(h.consumer_group().common().assignment_epoch(), 4);
@@ -104,7 +142,13 @@ fn a_member_that_leaves_frees_its_partitions() {
     h.advance(1_000);
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     let members = h.settle(&["a", "b"]);
-    assert_eq!((count_partitions(&members["a"].1), count_partitions(&members["b"].1)), (3, 3));
+    assert_eq!(
+        (
+            count_partitions(&members["a"].1),
+            count_partitions(&members["b"].1)
+        ),
+        (3, 3)
+    );
     let response = h.heartbeat_ok(leave_heartbeat("b", -1));
     assert_eq!(response.member_epoch, -1);
     assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 6);
@@ -113,34 +157,55 @@ fn a_member_that_leaves_frees_its_partitions() {
 #[test]
 fn unknown_member_and_wrong_epoch_are_rejected() {
     let mut h = harness();
-    assert_eq!(error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))), ErrorCode::GroupIdNotFound);
+    assert_eq!(
+        error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
+        ErrorCode::GroupIdNotFound
+    );
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    assert_eq!(error(&h.beat(member_heartbeat("b", 1, &TopicPartitions::new()))), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        error(&h.beat(member_heartbeat("b", 1, &TopicPartitions::new()))),
+        ErrorCode::UnknownMemberId
+    );
     let response = h.beat(member_heartbeat("a", 7, &TopicPartitions::new()));
     assert_eq!(error(&response), ErrorCode::FencedMemberEpoch);
     assert_eq!(
         response.error_message.as_deref(),
         Some(
-            "The consumer group member has a greater member epoch (7) than the one known by the group coordinator (2). The member must \
-             abandon all its partitions and rejoin."
+            "The consumer group member has a greater member epoch (7) than the one known by the \
+             group coordinator (2). The member must abandon all its partitions and rejoin."
         )
     );
-    assert_eq!(error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))), ErrorCode::FencedMemberEpoch);
+    assert_eq!(
+        error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
+        ErrorCode::FencedMemberEpoch
+    );
 }
 
 #[test]
 fn previous_epoch_is_accepted_after_a_lost_response() {
     let mut h = harness();
-    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .assignment
+            .expect("an assignment"),
+    );
     h.advance(1_000);
     let more = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]),
         ..member_heartbeat("a", 2, &all)
     };
     assert_eq!(h.heartbeat_ok(more.clone()).member_epoch, 3);
-    assert_eq!(h.heartbeat_ok(more).member_epoch, 3, "epoch 2 is its previous one");
+    assert_eq!(
+        h.heartbeat_ok(more).member_epoch,
+        3,
+        "epoch 2 is its previous one"
+    );
     let foreign = TopicPartitions::from([(Uuid::from_u128(99), [0].into())]);
-    assert_eq!(error(&h.beat(member_heartbeat("a", 2, &foreign))), ErrorCode::FencedMemberEpoch, "it owns what it was not given");
+    assert_eq!(
+        error(&h.beat(member_heartbeat("a", 2, &foreign))),
+        ErrorCode::FencedMemberEpoch,
+        "it owns what it was not given"
+    );
 }
 
 #[test]
@@ -157,7 +222,11 @@ fn member_is_fenced_on_session_timeout() {
 #[test]
 fn a_member_that_does_not_give_up_its_partitions_is_fenced() {
     let mut h = harness();
-    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .assignment
+            .expect("an assignment"),
+    );
     h.advance(1_000);
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.heartbeat_ok(member_heartbeat("a", 2, &all));
@@ -166,7 +235,10 @@ fn a_member_that_does_not_give_up_its_partitions_is_fenced() {
         h.heartbeat_ok(member_heartbeat("a", 2, &all));
     }
     h.advance(1_000);
-    assert_eq!(error(&h.beat(member_heartbeat("a", 2, &all))), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        error(&h.beat(member_heartbeat("a", 2, &all))),
+        ErrorCode::UnknownMemberId
+    );
 }
 
 #[test]
@@ -181,13 +253,20 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
             value: Some(value.to_owned()),
             ..Default::default()
         };
-        delta.replay(&ottla_log::metadata::record::MetadataRecord::Config(record)).expect("a record that fits");
+        delta
+            .replay(&ottla_log::metadata::record::MetadataRecord::Config(record))
+            .expect("a record that fits");
     };
     set("consumer.session.timeout.ms", "50000");
     set("consumer.heartbeat.interval.ms", "99000");
     let image = delta.apply(h.shard.topics().image().provenance);
-    h.shard.on_new_metadata_image(std::sync::Arc::new(image), &Default::default());
-    assert_eq!(h.heartbeat_ok(join_heartbeat("a", &["foo"])).heartbeat_interval_ms, 15_000);
+    h.shard
+        .on_new_metadata_image(std::sync::Arc::new(image), &Default::default());
+    assert_eq!(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .heartbeat_interval_ms,
+        15_000
+    );
     h.advance(49_999);
     assert!(!h.consumer_group().is_empty());
     h.advance(1);
@@ -199,14 +278,32 @@ fn rejoining_static_member_keeps_its_partitions() {
     let mut h = harness();
     h.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
     h.advance(1_000);
-    assert_eq!(error(&h.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))), ErrorCode::UnreleasedInstanceId);
+    assert_eq!(
+        error(&h.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))),
+        ErrorCode::UnreleasedInstanceId
+    );
     let left = h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
     assert_eq!(left.member_epoch, -2);
     let epoch = h.consumer_group().common().group_epoch();
     let response = h.heartbeat_ok(with_instance(join_heartbeat("b", &["foo"]), "i"));
-    assert_eq!(count_partitions(&to_topic_partitions(response.assignment.expect("an assignment"))), 6);
-    assert_eq!(h.consumer_group().common().group_epoch(), epoch, "nobody else notices");
-    assert_eq!(error(&h.beat(with_instance(member_heartbeat("a", 2, &TopicPartitions::new()), "i"))), ErrorCode::FencedInstanceId);
+    assert_eq!(
+        count_partitions(&to_topic_partitions(
+            response.assignment.expect("an assignment")
+        )),
+        6
+    );
+    assert_eq!(
+        h.consumer_group().common().group_epoch(),
+        epoch,
+        "nobody else notices"
+    );
+    assert_eq!(
+        error(&h.beat(with_instance(
+            member_heartbeat("a", 2, &TopicPartitions::new()),
+            "i"
+        ))),
+        ErrorCode::FencedInstanceId
+    );
     assert_eq!(h.restarted().consumer_group().members().count(), 1);
 }
 
@@ -245,14 +342,23 @@ fn most_requested_assignor_is_used() {
     assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "range");
     h.heartbeat_ok(with("b", "uniform"));
     h.heartbeat_ok(with("c", "uniform"));
-    assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "uniform");
+    assert_eq!(
+        h.shard.describe_consumer_group("g").assignor_name,
+        "uniform"
+    );
 }
 
 #[test]
 fn a_full_group_takes_no_more_members() {
-    let mut h = harness_with(GroupCoordinatorConfig { consumer_max_size: 1, ..GroupCoordinatorConfig::default() });
+    let mut h = harness_with(GroupCoordinatorConfig {
+        consumer_max_size: 1,
+        ..GroupCoordinatorConfig::default()
+    });
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    assert_eq!(error(&h.beat(join_heartbeat("b", &["foo"]))), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(
+        error(&h.beat(join_heartbeat("b", &["foo"]))),
+        ErrorCode::GroupMaxSizeReached
+    );
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
 }
 
@@ -267,18 +373,31 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
     h.heartbeat_ok(by_regex("a", "fo+"));
     let members = h.settle(&["a"]);
     assert_eq!(members["a"].1.keys().collect::<Vec<_>>(), [&FOO]);
-    h.set_topics(2, &[("foo", FOO, 6), ("bar", BAR, 3), ("fooo", Uuid::from_u128(3), 2), ("foobar", Uuid::from_u128(4), 2)]);
+    h.set_topics(
+        2,
+        &[
+            ("foo", FOO, 6),
+            ("bar", BAR, 3),
+            ("fooo", Uuid::from_u128(3), 2),
+            ("foobar", Uuid::from_u128(4), 2),
+        ],
+    );
     h.advance(11_000);
-    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 8, "the whole name has to match");
+    assert_eq!(
+        count_partitions(&h.settle(&["a"])["a"].1),
+        8,
+        "the whole name has to match"
+    );
     let restarted = h.restarted();
-    assert_eq!(restarted.consumer_group().resolved_regexes, h.consumer_group().resolved_regexes);
+    assert_eq!(
+        restarted.consumer_group().resolved_regexes,
+        h.consumer_group().resolved_regexes
+    );
     let response = h.beat(by_regex("b", "foo("));
     assert_eq!(error(&response), ErrorCode::InvalidRegularExpression);
-    assert!(
-        response
-            .error_message
-            .is_some_and(|message| message.starts_with("SubscribedTopicRegex `foo(` is not a valid regular expression: "))
-    );
+    assert!(response.error_message.is_some_and(|message| {
+        message.starts_with("SubscribedTopicRegex `foo(` is not a valid regular expression: ")
+    }));
     h.heartbeat_ok(leave_heartbeat("a", -1));
     assert!(h.consumer_group().resolved_regexes.is_empty());
     assert!(h.consumer_group().common().subscribed_topics().is_empty());
@@ -287,7 +406,10 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
 #[test]
 fn name_and_regex_subscriptions_are_combined() {
     let mut h = harness();
-    h.heartbeat_ok(ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("ba.".to_owned()), ..join_heartbeat("a", &["foo"]) });
+    h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+        subscribed_topic_regex: Some("ba.".to_owned()),
+        ..join_heartbeat("a", &["foo"])
+    });
     assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 9);
 }
 
@@ -299,29 +421,70 @@ fn invalid_heartbeats_are_rejected() {
     };
     let join = || join_heartbeat("a", &["foo"]);
     assert_eq!(check(join(), 1), Ok(()));
-    assert_eq!(check(ConsumerGroupHeartbeatRequest { member_id: String::new(), ..join() }, 0), Ok(()));
+    assert_eq!(
+        check(
+            ConsumerGroupHeartbeatRequest {
+                member_id: String::new(),
+                ..join()
+            },
+            0
+        ),
+        Ok(())
+    );
     let invalid = [
-        ConsumerGroupHeartbeatRequest { member_id: String::new(), ..join() },
-        ConsumerGroupHeartbeatRequest { group_id: " ".to_owned(), ..join() },
-        ConsumerGroupHeartbeatRequest { instance_id: Some(String::new()), ..join() },
-        ConsumerGroupHeartbeatRequest { rack_id: Some(" ".to_owned()), ..join() },
-        ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: -1, ..join() },
-        ConsumerGroupHeartbeatRequest { topic_partitions: None, ..join() },
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, ..join() },
+        ConsumerGroupHeartbeatRequest {
+            member_id: String::new(),
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            group_id: " ".to_owned(),
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            instance_id: Some(String::new()),
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            rack_id: Some(" ".to_owned()),
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            rebalance_timeout_ms: -1,
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            topic_partitions: None,
+            ..join()
+        },
+        ConsumerGroupHeartbeatRequest {
+            subscribed_topic_names: None,
+            ..join()
+        },
         leave_heartbeat("a", -2),
         leave_heartbeat("a", -3),
     ];
     for request in invalid {
-        assert_eq!(check(request.clone(), 1), Err(ErrorCode::InvalidRequest), "{request:?}");
+        assert_eq!(
+            check(request.clone(), 1),
+            Err(ErrorCode::InvalidRequest),
+            "{request:?}"
+        );
     }
-    let other = ConsumerGroupHeartbeatRequest { server_assignor: Some("sticky".to_owned()), ..join() };
+    let other = ConsumerGroupHeartbeatRequest {
+        server_assignor: Some("sticky".to_owned()),
+        ..join()
+    };
     assert_eq!(check(other, 1), Err(ErrorCode::UnsupportedAssignor));
 }
 
 #[test]
 fn commits_are_validated_by_member_and_assignment_epoch() {
     let mut h = harness();
-    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .assignment
+            .expect("an assignment"),
+    );
     let commit = |h: &mut Harness, member: &str, epoch: i32, partition: i32| {
         let mut request = h.commit_request(member, epoch, "foo", partition, 5);
         request.topics[0].topic_id = FOO;
@@ -330,18 +493,39 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
     assert_eq!(commit(&mut h, "a", 2, 0), Ok(0));
     assert_eq!(commit(&mut h, "b", 2, 0), Err(ErrorCode::UnknownMemberId));
     assert_eq!(commit(&mut h, "a", 3, 0), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "", -1, 0), Err(ErrorCode::UnknownMemberId), "the group has members");
+    assert_eq!(
+        commit(&mut h, "", -1, 0),
+        Err(ErrorCode::UnknownMemberId),
+        "the group has members"
+    );
     h.advance(1_000);
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.heartbeat_ok(member_heartbeat("a", 2, &all));
     let members = h.settle(&["a", "b"]);
-    let (of_a, of_b) = (*members["a"].1[&FOO].first().expect("some"), *members["b"].1[&FOO].first().expect("some"));
+    let (of_a, of_b) = (
+        *members["a"].1[&FOO].first().expect("some"),
+        *members["b"].1[&FOO].first().expect("some"),
+    );
     assert_eq!(members["a"].0, 3);
-    assert_eq!(commit(&mut h, "a", 2, of_a), Ok(0), "it has had the partition since epoch 2");
-    assert_eq!(commit(&mut h, "a", 2, of_b), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "b", 2, of_b), Err(ErrorCode::StaleMemberEpoch), "it got the partition later");
+    assert_eq!(
+        commit(&mut h, "a", 2, of_a),
+        Ok(0),
+        "it has had the partition since epoch 2"
+    );
+    assert_eq!(
+        commit(&mut h, "a", 2, of_b),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut h, "b", 2, of_b),
+        Err(ErrorCode::StaleMemberEpoch),
+        "it got the partition later"
+    );
     h.api_version = 8;
-    assert_eq!(commit(&mut h, "a", 3, of_a), Err(ErrorCode::UnsupportedVersion));
+    assert_eq!(
+        commit(&mut h, "a", 3, of_a),
+        Err(ErrorCode::UnsupportedVersion)
+    );
 }
 
 #[test]
@@ -353,7 +537,11 @@ fn offset_fetch_validates_member_id_and_epoch() {
             group_id: "g".to_owned(),
             member_id: member.map(str::to_owned),
             member_epoch: epoch,
-            topics: Some(vec![OffsetFetchRequestTopics { name: "foo".to_owned(), partition_indexes: vec![0], ..Default::default() }]),
+            topics: Some(vec![OffsetFetchRequestTopics {
+                name: "foo".to_owned(),
+                partition_indexes: vec![0],
+                ..Default::default()
+            }]),
             ..OffsetFetchRequestGroup::default()
         };
         ErrorCode::from_code(h.shard.fetch_offsets(&request, true).error_code)
@@ -386,18 +574,50 @@ fn list_and_describe_report_a_consumer_group() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     let listed = |states: &[&str], types: &[&str]| {
-        let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        let owned = |names: &[&str]| {
+            names
+                .iter()
+                .map(|&name| name.to_owned())
+                .collect::<Vec<_>>()
+        };
         h.shard.list_groups(&owned(states), &owned(types)).len()
     };
-    assert_eq!((listed(&["stable"], &["CONSUMER"]), listed(&["empty"], &[]), listed(&[], &["classic"])), (1, 0, 0));
+    assert_eq!(
+        (
+            listed(&["stable"], &["CONSUMER"]),
+            listed(&["empty"], &[]),
+            listed(&[], &["classic"])
+        ),
+        (1, 0, 0)
+    );
     let described = h.shard.describe_consumer_group("g");
-    assert_eq!((described.group_state.as_str(), described.group_epoch, described.assignment_epoch), ("Stable", 2, 2));
+    assert_eq!(
+        (
+            described.group_state.as_str(),
+            described.group_epoch,
+            described.assignment_epoch
+        ),
+        ("Stable", 2, 2)
+    );
     let member = &described.members[0];
-    assert_eq!((member.member_epoch, member.member_type, member.assignment.topic_partitions[0].topic_name.as_str()), (2, 1, "foo"));
+    assert_eq!(
+        (
+            member.member_epoch,
+            member.member_type,
+            member.assignment.topic_partitions[0].topic_name.as_str()
+        ),
+        (2, 1, "foo")
+    );
     assert_eq!(h.shard.describe_group("g", 5).group_state, "Dead");
     let described = h.shard.describe_group("g", 6);
-    assert_eq!(ErrorCode::from_code(described.error_code), ErrorCode::GroupIdNotFound);
-    assert_eq!(described.error_message.as_deref(), Some("Group g is not a classic group."));
+    assert_eq!(
+        ErrorCode::from_code(described.error_code),
+        ErrorCode::GroupIdNotFound
+    );
+    assert_eq!(
+        described.error_message.as_deref(),
+        Some("Group g is not a classic group.")
+    );
 }
 
 #[test]
@@ -410,7 +630,10 @@ fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
     // The checks for expired offsets begin when the shard is loaded.
     let mut h = h.restarted();
     h.advance(8 * 24 * 3_600_000);
-    assert!(h.shard.group("g").is_none(), "its member was fenced long ago");
+    assert!(
+        h.shard.group("g").is_none(),
+        "its member was fenced long ago"
+    );
     assert!(!h.shard.offsets().has_any("g"));
 }
 
@@ -422,10 +645,23 @@ fn group_state_survives_coordinator_restart() {
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     let mut restarted = h.restarted();
     let members = restarted.settle(&["a", "b"]);
-    assert_eq!((count_partitions(&members["a"].1), count_partitions(&members["b"].1)), (3, 3));
-    assert_eq!(restarted.consumer_group().common().group_epoch(), 3, "the metadata hash is the same");
+    assert_eq!(
+        (
+            count_partitions(&members["a"].1),
+            count_partitions(&members["b"].1)
+        ),
+        (3, 3)
+    );
+    assert_eq!(
+        restarted.consumer_group().common().group_epoch(),
+        3,
+        "the metadata hash is the same"
+    );
     restarted.advance(45_000);
-    assert!(restarted.consumer_group().is_empty(), "loaded members have sessions");
+    assert!(
+        restarted.consumer_group().is_empty(),
+        "loaded members have sessions"
+    );
 }
 
 #[test]
@@ -436,15 +672,27 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
         subscribed_topic_regex: Some("f.*".to_owned()),
         ..join_heartbeat("a", &[])
     };
-    let (response, effects) = h.shard.consumer_group_heartbeat(h.now, &h.client(), expression);
+    let (response, effects) = h
+        .shard
+        .consumer_group_heartbeat(h.now, &h.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
     // No target assignment is computed until the regex is resolved.
     let is_target = |record: &&GroupRecord| {
-        matches!(record, GroupRecord::ConsumerGroupTargetAssignmentMetadata(..) | GroupRecord::ConsumerGroupTargetAssignmentMember(..))
+        matches!(
+            record,
+            GroupRecord::ConsumerGroupTargetAssignmentMetadata(..)
+                | GroupRecord::ConsumerGroupTargetAssignmentMember(..)
+        )
     };
     assert_eq!(effects.records.iter().filter(is_target).count(), 0);
     h.apply(effects);
-    assert_eq!((h.consumer_group().common.group_epoch(), h.consumer_group().common.assignment_epoch()), (1, 1));
+    assert_eq!(
+        (
+            h.consumer_group().common.group_epoch(),
+            h.consumer_group().common.assignment_epoch()
+        ),
+        (1, 1)
+    );
     h.resolve_all_regexes();
     let members = h.settle(&["a"]);
     assert_eq!((members["a"].0, count_partitions(&members["a"].1)), (2, 6));
@@ -453,10 +701,21 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
 #[test]
 fn assignor_change_triggers_a_new_assignment() {
     let mut h = harness();
-    let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
+    let all = to_topic_partitions(
+        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+            .assignment
+            .expect("an assignment"),
+    );
     h.advance(1_000);
-    let wanting = |name: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(name.to_owned()), ..member_heartbeat("a", 2, &all) };
-    assert_eq!(h.heartbeat_ok(wanting("uniform")).member_epoch, 2, "it is the default");
+    let wanting = |name: &str| ConsumerGroupHeartbeatRequest {
+        server_assignor: Some(name.to_owned()),
+        ..member_heartbeat("a", 2, &all)
+    };
+    assert_eq!(
+        h.heartbeat_ok(wanting("uniform")).member_epoch,
+        2,
+        "it is the default"
+    );
     assert_eq!(h.heartbeat_ok(wanting("range")).member_epoch, 3);
 }
 
@@ -465,13 +724,23 @@ fn first_member_of_an_empty_group_skips_the_assignment_interval() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     h.heartbeat_ok(leave_heartbeat("a", -1));
-    assert_eq!(count_partitions(&to_topic_partitions(h.heartbeat_ok(join_heartbeat("b", &["foo"])).assignment.expect("an assignment"))), 6);
+    assert_eq!(
+        count_partitions(&to_topic_partitions(
+            h.heartbeat_ok(join_heartbeat("b", &["foo"]))
+                .assignment
+                .expect("an assignment")
+        )),
+        6
+    );
 }
 
 #[test]
 fn a_member_that_takes_another_instance_id_frees_its_old_one() {
     let mut h = harness();
     for (member, instance) in [("a", "old"), ("a", "new"), ("b", "old")] {
-        h.heartbeat_ok(ConsumerGroupHeartbeatRequest { instance_id: Some(instance.to_owned()), ..join_heartbeat(member, &["foo"]) });
+        h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+            instance_id: Some(instance.to_owned()),
+            ..join_heartbeat(member, &["foo"])
+        });
     }
 }

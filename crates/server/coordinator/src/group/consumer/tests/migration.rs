@@ -3,7 +3,8 @@
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_wire::protocol::messages::{
-    ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
+    ConsumerProtocolAssignment, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest,
+    SyncGroupResponse,
 };
 
 use super::*;
@@ -18,7 +19,12 @@ impl Harness {
         }
     }
 
-    fn sync_classic(&mut self, member_id: &str, generation_id: i32, assignments: Vec<(&str, Bytes)>) -> SyncGroupResponse {
+    fn sync_classic(
+        &mut self,
+        member_id: &str,
+        generation_id: i32,
+        assignments: Vec<(&str, Bytes)>,
+    ) -> SyncGroupResponse {
         let waiter = self.waiter();
         let assignment = |(member_id, assignment): (&str, Bytes)| SyncGroupRequestAssignment {
             member_id: member_id.to_owned(),
@@ -43,8 +49,16 @@ impl Harness {
     }
 
     fn classic_heartbeat(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
-        let request = HeartbeatRequest { group_id: "g".to_owned(), member_id: member_id.to_owned(), generation_id, ..Default::default() };
-        self.shard.heartbeat(self.now, &request).err().unwrap_or(ErrorCode::None)
+        let request = HeartbeatRequest {
+            group_id: "g".to_owned(),
+            member_id: member_id.to_owned(),
+            generation_id,
+            ..Default::default()
+        };
+        self.shard
+            .heartbeat(self.now, &request)
+            .err()
+            .unwrap_or(ErrorCode::None)
     }
 
     /// Creates a classic group with one member, which has all of `foo`. Returns the member's id.
@@ -55,7 +69,11 @@ impl Harness {
         self.advance(3_000);
         let joined = self.take_join_response(waiter);
         assert_eq!(joined.error_code, 0);
-        let response = self.sync_classic(&id, joined.generation_id, vec![(&id, foo_assignment(&[0, 1, 2, 3, 4, 5]))]);
+        let response = self.sync_classic(
+            &id,
+            joined.generation_id,
+            vec![(&id, foo_assignment(&[0, 1, 2, 3, 4, 5]))],
+        );
         assert_eq!(response.error_code, 0);
         id
     }
@@ -71,36 +89,70 @@ fn foo_assignment(partitions: &[i32]) -> Bytes {
         partitions: partitions.to_vec(),
         ..Default::default()
     };
-    subscription::encode_assignment(&ConsumerProtocolAssignment { assigned_partitions: vec![topic], ..Default::default() }, 1)
+    subscription::encode_assignment(
+        &ConsumerProtocolAssignment {
+            assigned_partitions: vec![topic],
+            ..Default::default()
+        },
+        1,
+    )
 }
 
 fn decode_partitions(assignment: &Bytes) -> Vec<i32> {
-    let mut topics = subscription::decode_assignment(assignment).expect("an assignment").assigned_partitions;
-    topics.pop().map(|topic| topic.partitions).unwrap_or_default()
+    let mut topics = subscription::decode_assignment(assignment)
+        .expect("an assignment")
+        .assigned_partitions;
+    topics
+        .pop()
+        .map(|topic| topic.partitions)
+        .unwrap_or_default()
 }
 
 #[test]
 fn first_consumer_protocol_member_upgrades_the_group() {
     let mut h = harness();
     let old = h.classic_member();
-    let epoch = h.shard.classic_group("g").expect("a classic group").generation_id();
+    let epoch = h
+        .shard
+        .classic_group("g")
+        .expect("a classic group")
+        .generation_id();
     let new_epoch = h.heartbeat_ok(join_heartbeat("new", &["foo"])).member_epoch;
     assert_eq!(h.group_type(), GroupType::Consumer);
-    assert_eq!((h.consumer_group().common().group_epoch(), new_epoch), (epoch + 1, epoch + 1));
+    assert_eq!(
+        (h.consumer_group().common().group_epoch(), new_epoch),
+        (epoch + 1, epoch + 1)
+    );
     let member = h.consumer_group().member(&old).expect("it is still there");
     assert!(member.uses_classic_protocol());
     assert_eq!(h.restarted().consumer_group().members().count(), 2);
 
     // The old member gets its new assignment through the classic protocol.
-    assert_eq!(h.classic_heartbeat(&old, epoch), ErrorCode::RebalanceInProgress);
+    assert_eq!(
+        h.classic_heartbeat(&old, epoch),
+        ErrorCode::RebalanceInProgress
+    );
     let waiter = h.send_join(classic_join(&old, &["foo"]));
     let joined = h.take_join_response(waiter);
-    assert_eq!((joined.error_code, joined.leader.as_str(), joined.protocol_name.as_deref()), (0, "", Some("range")));
+    assert_eq!(
+        (
+            joined.error_code,
+            joined.leader.as_str(),
+            joined.protocol_name.as_deref()
+        ),
+        (0, "", Some("range"))
+    );
     let synced = h.sync_classic(&old, joined.generation_id, Vec::new());
     assert_eq!(decode_partitions(&synced.assignment).len(), 3);
-    assert_eq!(h.classic_heartbeat(&old, joined.generation_id), ErrorCode::None);
+    assert_eq!(
+        h.classic_heartbeat(&old, joined.generation_id),
+        ErrorCode::None
+    );
     let new = h.heartbeat_ok(member_heartbeat("new", new_epoch, &TopicPartitions::new()));
-    assert_eq!(count_partitions(&to_topic_partitions(new.assignment.expect("an assignment"))), 3);
+    assert_eq!(
+        count_partitions(&to_topic_partitions(new.assignment.expect("an assignment"))),
+        3
+    );
     assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
@@ -113,7 +165,10 @@ fn a_join_that_waits_is_answered_when_the_group_becomes_a_consumer_group() {
     let waiter = h.send_join(classic_join(&second, &["foo"]));
     assert!(!h.answers.contains_key(&waiter));
     h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    assert_eq!(ErrorCode::from_code(h.take_join_response(waiter).error_code), ErrorCode::RebalanceInProgress);
+    assert_eq!(
+        ErrorCode::from_code(h.take_join_response(waiter).error_code),
+        ErrorCode::RebalanceInProgress
+    );
     assert!(h.consumer_group().member(&old).is_some());
 }
 
@@ -131,7 +186,13 @@ fn group_downgrades_when_last_consumer_protocol_member_leaves() {
     assert_eq!(h.take_join_response(waiter).error_code, 0);
     let restarted = h.restarted();
     assert_eq!(restarted.group_type(), GroupType::Classic);
-    assert!(restarted.shard.classic_group("g").expect("a classic group").has_member(&old));
+    assert!(
+        restarted
+            .shard
+            .classic_group("g")
+            .expect("a classic group")
+            .has_member(&old)
+    );
 }
 
 #[test]
@@ -141,7 +202,10 @@ fn group_downgrades_when_last_consumer_protocol_member_expires() {
     h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     let waiter = h.send_join(classic_join(&old, &["foo"]));
     let generation_id = h.take_join_response(waiter).generation_id;
-    assert_eq!(h.sync_classic(&old, generation_id, Vec::new()).error_code, 0);
+    assert_eq!(
+        h.sync_classic(&old, generation_id, Vec::new()).error_code,
+        0
+    );
     for _ in 0..11 {
         h.advance(4_000);
         assert_eq!(h.classic_heartbeat(&old, generation_id), ErrorCode::None);
@@ -152,12 +216,27 @@ fn group_downgrades_when_last_consumer_protocol_member_expires() {
 
 #[test]
 fn migration_policy_is_enforced() {
-    for (policy, upgrades) in [(MigrationPolicy::Disabled, false), (MigrationPolicy::Downgrade, false), (MigrationPolicy::Upgrade, true)] {
-        let mut h = harness_with(GroupCoordinatorConfig { consumer_migration_policy: policy, ..GroupCoordinatorConfig::default() });
+    for (policy, upgrades) in [
+        (MigrationPolicy::Disabled, false),
+        (MigrationPolicy::Downgrade, false),
+        (MigrationPolicy::Upgrade, true),
+    ] {
+        let mut h = harness_with(GroupCoordinatorConfig {
+            consumer_migration_policy: policy,
+            ..GroupCoordinatorConfig::default()
+        });
         h.classic_member();
         let response = h.beat(join_heartbeat("new", &["foo"]));
-        let expected = if upgrades { ErrorCode::None } else { ErrorCode::GroupIdNotFound };
-        assert_eq!(ErrorCode::from_code(response.error_code), expected, "{policy:?}");
+        let expected = if upgrades {
+            ErrorCode::None
+        } else {
+            ErrorCode::GroupIdNotFound
+        };
+        assert_eq!(
+            ErrorCode::from_code(response.error_code),
+            expected,
+            "{policy:?}"
+        );
         if upgrades {
             h.heartbeat_ok(leave_heartbeat("new", -1));
             assert_eq!(h.group_type(), GroupType::Consumer, "it may not go back");
@@ -167,19 +246,36 @@ fn migration_policy_is_enforced() {
 
 #[test]
 fn an_empty_group_changes_its_protocol_whatever_the_policy() {
-    let config = GroupCoordinatorConfig { consumer_migration_policy: MigrationPolicy::Disabled, ..GroupCoordinatorConfig::default() };
+    let config = GroupCoordinatorConfig {
+        consumer_migration_policy: MigrationPolicy::Disabled,
+        ..GroupCoordinatorConfig::default()
+    };
     let mut h = harness_with(config);
     assert_eq!(h.commit(&h.commit_request("", -1, "foo", 0, 7)), Ok(0));
     assert_eq!(h.group_type(), GroupType::Classic);
     h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     assert_eq!(h.group_type(), GroupType::Consumer);
-    assert_eq!(h.shard.offsets().get("g", "foo", 0).map(|offset| offset.committed_offset), Some(7), "offsets stay");
+    assert_eq!(
+        h.shard
+            .offsets()
+            .get("g", "foo", 0)
+            .map(|offset| offset.committed_offset),
+        Some(7),
+        "offsets stay"
+    );
     h.heartbeat_ok(leave_heartbeat("new", -1));
     h.classic_member();
     assert_eq!(h.group_type(), GroupType::Classic);
     let restarted = h.restarted();
     assert_eq!(restarted.group_type(), GroupType::Classic);
-    assert_eq!(restarted.shard.offsets().get("g", "foo", 0).map(|offset| offset.committed_offset), Some(7));
+    assert_eq!(
+        restarted
+            .shard
+            .offsets()
+            .get("g", "foo", 0)
+            .map(|offset| offset.committed_offset),
+        Some(7)
+    );
 }
 
 #[test]
@@ -191,30 +287,59 @@ fn classic_member_is_fenced_when_it_times_out() {
     let waiter = h.send_join(classic_join(&id, &["foo"]));
     assert_eq!(h.take_join_response(waiter).error_code, 0);
     h.advance(10_000);
-    assert!(h.consumer_group().member(&id).is_none(), "its own session timeout is ten seconds");
+    assert!(
+        h.consumer_group().member(&id).is_none(),
+        "its own session timeout is ten seconds"
+    );
 }
 
 #[test]
 fn invalid_requests_of_classic_members_get_specific_errors() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    assert_eq!(h.classic_heartbeat("new", 2), ErrorCode::UnknownMemberId, "it is not a classic member");
+    assert_eq!(
+        h.classic_heartbeat("new", 2),
+        ErrorCode::UnknownMemberId,
+        "it is not a classic member"
+    );
     assert_eq!(h.classic_heartbeat("nobody", 2), ErrorCode::UnknownMemberId);
     let waiter = h.send_join(classic_join("", &["foo"]));
     let id = h.take_join_response(waiter).member_id;
-    let waiter = h.send_join(JoinGroupRequest { protocol_type: "connect".to_owned(), ..classic_join(&id, &["foo"]) });
-    assert_eq!(ErrorCode::from_code(h.take_join_response(waiter).error_code), ErrorCode::InconsistentGroupProtocol);
+    let waiter = h.send_join(JoinGroupRequest {
+        protocol_type: "connect".to_owned(),
+        ..classic_join(&id, &["foo"])
+    });
+    assert_eq!(
+        ErrorCode::from_code(h.take_join_response(waiter).error_code),
+        ErrorCode::InconsistentGroupProtocol
+    );
     let waiter = h.send_join(classic_join(&id, &["foo"]));
     let joined = h.take_join_response(waiter);
-    assert_eq!(h.classic_heartbeat(&id, joined.generation_id + 1), ErrorCode::IllegalGeneration);
-    assert_eq!(ErrorCode::from_code(h.sync_classic(&id, 99, Vec::new()).error_code), ErrorCode::IllegalGeneration);
-    let mut request = LeaveGroupRequest { group_id: "g".to_owned(), ..LeaveGroupRequest::default() };
+    assert_eq!(
+        h.classic_heartbeat(&id, joined.generation_id + 1),
+        ErrorCode::IllegalGeneration
+    );
+    assert_eq!(
+        ErrorCode::from_code(h.sync_classic(&id, 99, Vec::new()).error_code),
+        ErrorCode::IllegalGeneration
+    );
+    let mut request = LeaveGroupRequest {
+        group_id: "g".to_owned(),
+        ..LeaveGroupRequest::default()
+    };
     for member_id in ["nobody", &id] {
-        request.members.push(MemberIdentity { member_id: member_id.to_owned(), ..MemberIdentity::default() });
+        request.members.push(MemberIdentity {
+            member_id: member_id.to_owned(),
+            ..MemberIdentity::default()
+        });
     }
     let (response, effects) = h.shard.leave_group(h.now, &request);
     h.apply(effects);
-    let errors: Vec<ErrorCode> = response.members.iter().map(|member| ErrorCode::from_code(member.error_code)).collect();
+    let errors: Vec<ErrorCode> = response
+        .members
+        .iter()
+        .map(|member| ErrorCode::from_code(member.error_code))
+        .collect();
     assert_eq!(errors, [ErrorCode::UnknownMemberId, ErrorCode::None]);
     assert_eq!(h.consumer_group().members().count(), 1);
 }
@@ -223,12 +348,22 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
 fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
     let mut h = harness();
     h.heartbeat_ok(with_instance(join_heartbeat("new", &["foo"]), "i"));
-    let waiter = h.send_join(JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..classic_join("", &["foo"]) });
+    let waiter = h.send_join(JoinGroupRequest {
+        group_instance_id: Some("i".to_owned()),
+        ..classic_join("", &["foo"])
+    });
     let joined = h.take_join_response(waiter);
     assert_eq!(joined.error_code, 0);
     assert_eq!(h.group_type(), GroupType::Classic);
     let synced = h.sync_classic(&joined.member_id, joined.generation_id, Vec::new());
-    assert_eq!((synced.error_code, decode_partitions(&synced.assignment).len()), (0, 6), "it has the other's partitions");
+    assert_eq!(
+        (
+            synced.error_code,
+            decode_partitions(&synced.assignment).len()
+        ),
+        (0, 6),
+        "it has the other's partitions"
+    );
 }
 
 #[test]
@@ -243,9 +378,19 @@ fn classic_join_can_trigger_a_regex_refresh() {
     let waiter = h.send_join(classic_join("", &["bar"]));
     let id = h.take_join_response(waiter).member_id;
     h.advance(11_000);
-    h.set_topics(2, &[("foo", FOO, 6), ("bar", BAR, 3), ("fox", Uuid::from_u128(0xf0), 1)]);
+    h.set_topics(
+        2,
+        &[
+            ("foo", FOO, 6),
+            ("bar", BAR, 3),
+            ("fox", Uuid::from_u128(0xf0), 1),
+        ],
+    );
     let waiter = h.send_join(classic_join(&id, &["bar"]));
     assert_eq!(h.take_join_response(waiter).error_code, 0);
-    let resolution = h.shard.take_regex_resolution().expect("there is a new topic");
+    let resolution = h
+        .shard
+        .take_regex_resolution()
+        .expect("there is a new topic");
     assert!(resolve_regexes(&resolution)["fo."].topics.contains("fox"));
 }

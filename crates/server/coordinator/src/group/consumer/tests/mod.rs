@@ -12,13 +12,16 @@ use ottla_wire::protocol::codec::{Message, Writer};
 use ottla_wire::protocol::messages::consumer_group_heartbeat_request::TopicPartitions as RequestTopicPartitions;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerProtocolSubscription,
+    JoinGroupRequest, JoinGroupResponse,
 };
 
 use super::*;
 use crate::group::modern::TopicPartitions;
 use crate::group::tests::Harness;
-use crate::group::{Effects, Group, GroupCoordinatorConfig, ParkedResponse, WaiterId, subscription};
+use crate::group::{
+    Effects, Group, GroupCoordinatorConfig, ParkedResponse, WaiterId, subscription,
+};
 
 const FOO: Uuid = Uuid::from_u128(0xf00);
 const BAR: Uuid = Uuid::from_u128(0xba4);
@@ -46,7 +49,11 @@ fn join_heartbeat(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatReq
     }
 }
 
-fn member_heartbeat(member_id: &str, member_epoch: i32, owned: &TopicPartitions) -> ConsumerGroupHeartbeatRequest {
+fn member_heartbeat(
+    member_id: &str,
+    member_epoch: i32,
+    owned: &TopicPartitions,
+) -> ConsumerGroupHeartbeatRequest {
     let topic = |(&topic_id, partitions): (&Uuid, &BTreeSet<i32>)| RequestTopicPartitions {
         topic_id,
         partitions: partitions.iter().copied().collect(),
@@ -63,23 +70,37 @@ fn member_heartbeat(member_id: &str, member_epoch: i32, owned: &TopicPartitions)
 }
 
 fn leave_heartbeat(member_id: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
-    ConsumerGroupHeartbeatRequest { topic_partitions: None, ..member_heartbeat(member_id, member_epoch, &TopicPartitions::new()) }
+    ConsumerGroupHeartbeatRequest {
+        topic_partitions: None,
+        ..member_heartbeat(member_id, member_epoch, &TopicPartitions::new())
+    }
 }
 
-fn with_instance(request: ConsumerGroupHeartbeatRequest, instance: &str) -> ConsumerGroupHeartbeatRequest {
-    ConsumerGroupHeartbeatRequest { instance_id: Some(instance.to_owned()), ..request }
+fn with_instance(
+    request: ConsumerGroupHeartbeatRequest,
+    instance: &str,
+) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        instance_id: Some(instance.to_owned()),
+        ..request
+    }
 }
 
 impl Harness {
     fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-        let (response, effects) = self.shard.consumer_group_heartbeat(self.now, &self.client(), request);
+        let (response, effects) =
+            self.shard
+                .consumer_group_heartbeat(self.now, &self.client(), request);
         self.apply(effects);
         self.resolve_all_regexes();
         response
     }
 
     /// Sends a heartbeat and asserts that it succeeds.
-    fn heartbeat_ok(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+    fn heartbeat_ok(
+        &mut self,
+        request: ConsumerGroupHeartbeatRequest,
+    ) -> ConsumerGroupHeartbeatResponse {
         let response = self.beat(request);
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         response
@@ -88,7 +109,9 @@ impl Harness {
     fn resolve_all_regexes(&mut self) {
         while let Some(resolution) = self.shard.take_regex_resolution() {
             let resolved = resolve_regexes(&resolution);
-            let effects = self.shard.regexes_resolved(self.now, &resolution.group_id, Some(resolved));
+            let effects =
+                self.shard
+                    .regexes_resolved(self.now, &resolution.group_id, Some(resolved));
             self.apply(effects);
         }
     }
@@ -102,7 +125,13 @@ impl Harness {
         let mut known: BTreeMap<String, (i32, TopicPartitions)> = BTreeMap::new();
         for &id in members {
             let member = self.consumer_group().member(id).expect("a member");
-            known.insert(id.to_owned(), (member.member_epoch, member::without_epochs(&member.assigned_partitions)));
+            known.insert(
+                id.to_owned(),
+                (
+                    member.member_epoch,
+                    member::without_epochs(&member.assigned_partitions),
+                ),
+            );
         }
         for round in 0..10 {
             self.advance(1_000);
@@ -124,8 +153,14 @@ impl Harness {
     }
 }
 
-fn to_topic_partitions(assignment: ottla_wire::protocol::messages::consumer_group_heartbeat_response::Assignment) -> TopicPartitions {
-    assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
+fn to_topic_partitions(
+    assignment: ottla_wire::protocol::messages::consumer_group_heartbeat_response::Assignment,
+) -> TopicPartitions {
+    assignment
+        .topic_partitions
+        .into_iter()
+        .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+        .collect()
 }
 
 fn count_partitions(partitions: &TopicPartitions) -> usize {
@@ -139,7 +174,9 @@ fn classic_subscription(topics: &[&str]) -> Bytes {
         topics: topics.iter().map(|&topic| topic.to_owned()).collect(),
         ..ConsumerProtocolSubscription::default()
     };
-    message.encode(&mut writer, 1).expect("a subscription of version 1");
+    message
+        .encode(&mut writer, 1)
+        .expect("a subscription of version 1");
     writer.into_bytes()
 }
 

@@ -6,12 +6,18 @@
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_wire::protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_wire::protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ottla_wire::protocol::messages::{
-    ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
+    ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse,
+    TxnOffsetCommitRequest,
 };
 
-use super::invariants::{assert_epochs_ordered, derived_state_matches_members, every_member_has_a_session, one_owner_per_partition};
+use super::invariants::{
+    assert_epochs_ordered, derived_state_matches_members, every_member_has_a_session,
+    one_owner_per_partition,
+};
 use super::*;
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::tests::acknowledged::Acknowledged;
@@ -108,7 +114,11 @@ impl Sim {
         let mut random = Random::new(seed);
         let config = GroupCoordinatorConfig {
             initial_rebalance_delay_ms: 0,
-            consumer_assignors: if random.one_in(3) { vec!["range".to_owned()] } else { vec!["uniform".to_owned(), "range".to_owned()] },
+            consumer_assignors: if random.one_in(3) {
+                vec!["range".to_owned()]
+            } else {
+                vec!["uniform".to_owned(), "range".to_owned()]
+            },
             ..GroupCoordinatorConfig::default()
         };
         let mut sim = Sim {
@@ -147,12 +157,24 @@ impl Sim {
 
     fn new_client(&mut self) -> Client {
         self.ids += 1;
-        let protocol = if self.random.one_in(3) { Protocol::Classic } else { Protocol::Consumer };
-        let topics = if self.random.one_in(3) { self.random_topics() } else { TOPICS.iter().map(|&topic| topic.to_owned()).collect() };
+        let protocol = if self.random.one_in(3) {
+            Protocol::Classic
+        } else {
+            Protocol::Consumer
+        };
+        let topics = if self.random.one_in(3) {
+            self.random_topics()
+        } else {
+            TOPICS.iter().map(|&topic| topic.to_owned()).collect()
+        };
         Client {
             protocol,
             instance: self.random.one_in(4).then(|| format!("i{}", self.ids % 3)),
-            member_id: if protocol == Protocol::Consumer { format!("m{}", self.ids) } else { String::new() },
+            member_id: if protocol == Protocol::Consumer {
+                format!("m{}", self.ids)
+            } else {
+                String::new()
+            },
             epoch: 0,
             topics,
             regex: None,
@@ -166,7 +188,11 @@ impl Sim {
     }
 
     fn random_topics(&mut self) -> Vec<String> {
-        TOPICS.iter().filter(|_| self.random.one_in(2)).map(|&topic| topic.to_owned()).collect()
+        TOPICS
+            .iter()
+            .filter(|_| self.random.one_in(2))
+            .map(|&topic| topic.to_owned())
+            .collect()
     }
 
     fn step(&mut self) {
@@ -240,8 +266,16 @@ impl Sim {
         self.commit_the_log();
         // Two clients with the same instance id would fence each other for ever.
         let mut instances = BTreeSet::new();
-        for client in self.clients.iter_mut().rev().filter(|client| !client.has_crashed) {
-            client.has_crashed = client.instance.as_ref().is_some_and(|instance| !instances.insert(instance.clone()));
+        for client in self
+            .clients
+            .iter_mut()
+            .rev()
+            .filter(|client| !client.has_crashed)
+        {
+            client.has_crashed = client
+                .instance
+                .as_ref()
+                .is_some_and(|instance| !instances.insert(instance.clone()));
         }
         for round in 0..60 {
             self.resolve();
@@ -256,8 +290,16 @@ impl Sim {
             self.h.advance(5_000);
             self.deliver_responses();
         }
-        let states: Vec<_> = self.clients.iter().map(|c| (&c.member_id, c.protocol, c.epoch, c.doing, c.owned.clone())).collect();
-        panic!("seed {}: the group never comes to rest: {:?}\n{states:#?}", self.seed, self.h.shard.group("g"));
+        let states: Vec<_> = self
+            .clients
+            .iter()
+            .map(|c| (&c.member_id, c.protocol, c.epoch, c.doing, c.owned.clone()))
+            .collect();
+        panic!(
+            "seed {}: the group never comes to rest: {:?}\n{states:#?}",
+            self.seed,
+            self.h.shard.group("g")
+        );
     }
 
     fn step_client(&mut self, at: usize) {
@@ -295,10 +337,15 @@ impl Sim {
         // The client revokes partitions before it takes new ones, maybe with a heartbeat between.
         if let Some(told) = self.clients[at].told.clone() {
             let client = &mut self.clients[at];
-            let gives_up = client.owned.iter().any(|(topic, owned)| !told.get(topic).is_some_and(|told| owned.is_subset(told)));
+            let gives_up = client
+                .owned
+                .iter()
+                .any(|(topic, owned)| !told.get(topic).is_some_and(|told| owned.is_subset(told)));
             if gives_up {
                 client.owned.retain(|topic, owned| {
-                    owned.retain(|partition| told.get(topic).is_some_and(|told| told.contains(partition)));
+                    owned.retain(|partition| {
+                        told.get(topic).is_some_and(|told| told.contains(partition))
+                    });
                     !owned.is_empty()
                 });
                 if self.random.one_in(3) {
@@ -325,11 +372,17 @@ impl Sim {
             request.subscribed_topic_names = Some(client.topics.clone());
             request.subscribed_topic_regex.clone_from(&client.regex);
         }
-        let (response, effects) = self.h.shard.consumer_group_heartbeat(self.h.now, &self.h.client(), request);
+        let (response, effects) =
+            self.h
+                .shard
+                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         while let Some(resolution) = self.h.shard.take_regex_resolution() {
             self.resolutions.push(resolution);
         }
-        if self.apply_or_fail(effects) || self.uncommitted_from.is_some() || (!self.is_calm && self.random.one_in(15)) {
+        if self.apply_or_fail(effects)
+            || self.uncommitted_from.is_some()
+            || (!self.is_calm && self.random.one_in(15))
+        {
             // The client gets no response, or COORDINATOR_NOT_AVAILABLE. It sends a full heartbeat
             // next, to get a full response.
             self.clients[at].subscription_changed = true;
@@ -345,7 +398,10 @@ impl Sim {
                     client.told = Some(to_topic_partitions(assignment));
                 }
             }
-            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound | ErrorCode::UnreleasedInstanceId => {
+            ErrorCode::UnknownMemberId
+            | ErrorCode::FencedMemberEpoch
+            | ErrorCode::GroupIdNotFound
+            | ErrorCode::UnreleasedInstanceId => {
                 client.owned.clear();
                 client.told = None;
                 client.doing = ClientState::Nothing;
@@ -355,16 +411,26 @@ impl Sim {
                 client.told = None;
                 client.has_crashed = true;
             }
-            other => panic!("seed {}: {other:?}: {:?}", self.seed, response.error_message),
+            other => panic!(
+                "seed {}: {other:?}: {:?}",
+                self.seed, response.error_message
+            ),
         }
     }
 
     fn leave_consumer(&mut self, at: usize) {
         let client = self.clients[at].clone();
-        let epoch = if client.instance.is_some() && self.random.one_in(2) { LEAVE_GROUP_STATIC_MEMBER_EPOCH } else { -1 };
+        let epoch = if client.instance.is_some() && self.random.one_in(2) {
+            LEAVE_GROUP_STATIC_MEMBER_EPOCH
+        } else {
+            -1
+        };
         let mut request = leave_heartbeat(&client.member_id, epoch);
         request.instance_id.clone_from(&client.instance);
-        let (_, effects) = self.h.shard.consumer_group_heartbeat(self.h.now, &self.h.client(), request);
+        let (_, effects) =
+            self.h
+                .shard
+                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         self.apply_or_fail(effects);
         self.clients[at] = self.new_client();
         if self.random.one_in(2) {
@@ -376,17 +442,38 @@ impl Sim {
     /// stale heartbeat may arrive before or after the rejoin and must have no effect.
     fn join_again(&mut self, at: usize, left: &Client) {
         let again = &mut self.clients[at];
-        (again.protocol, again.member_id, again.instance) = (Protocol::Consumer, left.member_id.clone(), left.instance.clone());
+        (again.protocol, again.member_id, again.instance) = (
+            Protocol::Consumer,
+            left.member_id.clone(),
+            left.instance.clone(),
+        );
         if self.random.one_in(2) {
             self.heartbeat(at, true);
         }
         let late = member_heartbeat(&left.member_id, left.epoch, &left.owned);
-        let request = ConsumerGroupHeartbeatRequest { instance_id: left.instance.clone(), ..late };
-        let (response, effects) = self.h.shard.consumer_group_heartbeat(self.h.now, &self.h.client(), request);
+        let request = ConsumerGroupHeartbeatRequest {
+            instance_id: left.instance.clone(),
+            ..late
+        };
+        let (response, effects) =
+            self.h
+                .shard
+                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         let is_refused = response.error_code != ErrorCode::None.code();
         // A leave that did not reach the log has no effect.
-        assert!(is_refused || self.h.shard.consumer_group("g").is_ok_and(|group| group.member(&left.member_id).is_some()));
-        assert!(!is_refused || effects.records.is_empty(), "seed {}: a refused heartbeat changes the group", self.seed);
+        assert!(
+            is_refused
+                || self
+                    .h
+                    .shard
+                    .consumer_group("g")
+                    .is_ok_and(|group| group.member(&left.member_id).is_some())
+        );
+        assert!(
+            !is_refused || effects.records.is_empty(),
+            "seed {}: a refused heartbeat changes the group",
+            self.seed
+        );
         self.apply_or_fail(effects);
     }
 
@@ -398,9 +485,14 @@ impl Sim {
             ClientState::Nothing => self.join(at),
             ClientState::Joining(_) => {}
             ClientState::Joined => self.sync(at),
-            ClientState::Working => match if self.is_calm { 9 } else { self.random.below(10) } {
+            ClientState::Working => match if self.is_calm {
+                9
+            } else {
+                self.random.below(10)
+            } {
                 0 => {
-                    self.h.leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
+                    self.h
+                        .leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
                     self.clients[at] = self.new_client();
                 }
                 1 => {
@@ -443,7 +535,10 @@ impl Sim {
         self.clients[at].owned.clear();
         let client = self.clients[at].clone();
         let topics: Vec<&str> = client.topics.iter().map(String::as_str).collect();
-        let request = JoinGroupRequest { group_instance_id: client.instance, ..classic_join(&client.member_id, &topics) };
+        let request = JoinGroupRequest {
+            group_instance_id: client.instance,
+            ..classic_join(&client.member_id, &topics)
+        };
         self.clients[at].doing = ClientState::Joining(self.h.send_join(request));
     }
 
@@ -452,14 +547,26 @@ impl Sim {
             return;
         }
         for at in 0..self.clients.len() {
-            let ClientState::Joining(waiter) = self.clients[at].doing else { continue };
-            let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else { continue };
+            let ClientState::Joining(waiter) = self.clients[at].doing else {
+                continue;
+            };
+            let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else {
+                continue;
+            };
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
                     let client = &mut self.clients[at];
-                    let is_leader = response.leader == response.member_id && !response.skip_assignment;
-                    client.members =
-                        if is_leader { response.members.into_iter().map(|m| (m.member_id, m.metadata)).collect() } else { Vec::new() };
+                    let is_leader =
+                        response.leader == response.member_id && !response.skip_assignment;
+                    client.members = if is_leader {
+                        response
+                            .members
+                            .into_iter()
+                            .map(|m| (m.member_id, m.metadata))
+                            .collect()
+                    } else {
+                        Vec::new()
+                    };
                     client.member_id = response.member_id;
                     client.epoch = response.generation_id;
                     client.doing = ClientState::Joined;
@@ -488,7 +595,9 @@ impl Sim {
         self.h.apply(effects);
         // If the leader has not sent the assignment yet, the client retries instead of waiting.
         match self.h.answers.remove(&waiter) {
-            Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => self.on_sync_response(at, &response),
+            Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => {
+                self.on_sync_response(at, &response)
+            }
             _ => {}
         }
     }
@@ -498,7 +607,8 @@ impl Sim {
             ErrorCode::None => {
                 let mut owned = TopicPartitions::new();
                 if !response.assignment.is_empty() {
-                    let assignment = subscription::decode_assignment(&response.assignment).expect("an assignment");
+                    let assignment = subscription::decode_assignment(&response.assignment)
+                        .expect("an assignment");
                     for topic in assignment.assigned_partitions {
                         if let Some(known) = self.h.shard.topics().topic(&topic.topic) {
                             owned.insert(known.id, topic.partitions.into_iter().collect());
@@ -516,25 +626,43 @@ impl Sim {
 
     /// Computes the group leader's assignment, giving each partition to one subscriber.
     fn assign(&self, members: &[(String, Bytes)]) -> Vec<SyncGroupRequestAssignment> {
-        let mut given: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = members.iter().map(|(id, _)| (id.as_str(), BTreeMap::new())).collect();
+        let mut given: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = members
+            .iter()
+            .map(|(id, _)| (id.as_str(), BTreeMap::new()))
+            .collect();
         for (&topic, &(_, partitions)) in &self.topics {
-            let reads = |metadata: &Bytes| subscription::decode_topics(metadata).is_some_and(|topics| topics.iter().any(|t| t == topic));
-            let readers: Vec<&str> = members.iter().filter(|(_, metadata)| reads(metadata)).map(|(id, _)| id.as_str()).collect();
+            let reads = |metadata: &Bytes| {
+                subscription::decode_topics(metadata)
+                    .is_some_and(|topics| topics.iter().any(|t| t == topic))
+            };
+            let readers: Vec<&str> = members
+                .iter()
+                .filter(|(_, metadata)| reads(metadata))
+                .map(|(id, _)| id.as_str())
+                .collect();
             for partition in 0..partitions {
                 if let Some(reader) = readers.get(partition as usize % readers.len().max(1)) {
-                    given.entry(reader).or_default().entry(topic).or_default().push(partition);
+                    given
+                        .entry(reader)
+                        .or_default()
+                        .entry(topic)
+                        .or_default()
+                        .push(partition);
                 }
             }
         }
         let encode = |(member_id, topics): (&str, BTreeMap<&str, Vec<i32>>)| {
-            let topic =
-                |(topic, partitions): (&str, Vec<i32>)| ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
+            let topic = |(topic, partitions): (&str, Vec<i32>)| {
+                ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
                     topic: topic.to_owned(),
                     partitions,
                     ..Default::default()
-                };
-            let assignment =
-                ConsumerProtocolAssignment { assigned_partitions: topics.into_iter().map(topic).collect(), ..Default::default() };
+                }
+            };
+            let assignment = ConsumerProtocolAssignment {
+                assigned_partitions: topics.into_iter().map(topic).collect(),
+                ..Default::default()
+            };
             SyncGroupRequestAssignment {
                 member_id: member_id.to_owned(),
                 assignment: subscription::encode_assignment(&assignment, 1),
@@ -548,7 +676,9 @@ impl Sim {
 
     fn commit(&mut self, at: usize) {
         let owned = &self.clients[at].owned;
-        let mut partitions = owned.iter().flat_map(|(id, partitions)| partitions.iter().map(|partition| (*id, *partition)));
+        let mut partitions = owned
+            .iter()
+            .flat_map(|(id, partitions)| partitions.iter().map(|partition| (*id, *partition)));
         if let Some((id, partition)) = partitions.next() {
             self.commit_for(at, id, partition);
         }
@@ -556,13 +686,23 @@ impl Sim {
 
     fn commit_everything(&mut self, at: usize) {
         for (id, partitions) in self.clients[at].owned.clone() {
-            partitions.into_iter().for_each(|partition| self.commit_for(at, id, partition));
+            partitions
+                .into_iter()
+                .for_each(|partition| self.commit_for(at, id, partition));
         }
     }
 
     fn commit_for(&mut self, at: usize, id: Uuid, partition: i32) {
         let client = self.clients[at].clone();
-        let Some(topic) = self.h.shard.topics().topic_by_id(id).map(|topic| topic.name.clone()) else { return };
+        let Some(topic) = self
+            .h
+            .shard
+            .topics()
+            .topic_by_id(id)
+            .map(|topic| topic.name.clone())
+        else {
+            return;
+        };
         if client.has_crashed || client.doing != ClientState::Working {
             return;
         }
@@ -572,7 +712,9 @@ impl Sim {
         let is_accepted = if is_transactional {
             self.commit_in_transaction(&client, &topic, partition)
         } else {
-            let mut request = self.h.commit_request(&client.member_id, client.epoch, &topic, partition, offset);
+            let mut request =
+                self.h
+                    .commit_request(&client.member_id, client.epoch, &topic, partition, offset);
             request.topics[0].topic_id = id;
             request.group_instance_id.clone_from(&client.instance);
             self.h.commit(&request) == Ok(0)
@@ -582,7 +724,8 @@ impl Sim {
         }
         self.seen.commits += 1;
         let who = (client.member_id.as_str(), client.instance.as_deref());
-        self.acknowledged.accepted(self.seed, who, client.epoch, (&topic, partition));
+        self.acknowledged
+            .accepted(self.seed, who, client.epoch, (&topic, partition));
         match self.uncommitted_from {
             _ if is_transactional => {}
             None => self.acknowledged.heard(&topic, partition, offset),
@@ -603,14 +746,25 @@ impl Sim {
             member_id: client.member_id.clone(),
             generation_id: client.epoch,
             group_instance_id: client.instance.clone(),
-            topics: vec![TxnOffsetCommitRequestTopic { name: topic.to_owned(), partitions, ..TxnOffsetCommitRequestTopic::default() }],
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: topic.to_owned(),
+                partitions,
+                ..TxnOffsetCommitRequestTopic::default()
+            }],
             ..TxnOffsetCommitRequest::default()
         };
-        let Ok((response, effects)) = self.h.shard.commit_transactional_offsets(self.h.now, 5, &request) else { return false };
+        let Ok((response, effects)) = self
+            .h
+            .shard
+            .commit_transactional_offsets(self.h.now, 5, &request)
+        else {
+            return false;
+        };
         self.h.apply_in_transaction(Some(producer_id), effects);
         let is_accepted = response.topics[0].partitions[0].error_code == 0;
         if is_accepted {
-            self.acknowledged.in_transaction(producer_id, topic, partition, self.next_offset);
+            self.acknowledged
+                .in_transaction(producer_id, topic, partition, self.next_offset);
         }
         is_accepted
     }
@@ -629,13 +783,24 @@ impl Sim {
 
     /// Applies `effects` or randomly simulates a failed append. Returns true on failure.
     fn apply_or_fail(&mut self, effects: Effects) -> bool {
-        if self.is_calm || effects.records.is_empty() || !effects.replay || !self.random.one_in(25) {
+        if self.is_calm || effects.records.is_empty() || !effects.replay || !self.random.one_in(25)
+        {
             self.h.apply(effects);
             return false;
         }
-        let Effects { completed, after_commit, .. } = effects;
-        self.h.apply(Effects { completed, ..Effects::default() });
-        let failed = |after: AfterCommit, h: &mut Harness| h.shard.committed(after, Err(ErrorCode::NotEnoughReplicas), h.now);
+        let Effects {
+            completed,
+            after_commit,
+            ..
+        } = effects;
+        self.h.apply(Effects {
+            completed,
+            ..Effects::default()
+        });
+        let failed = |after: AfterCommit, h: &mut Harness| {
+            h.shard
+                .committed(after, Err(ErrorCode::NotEnoughReplicas), h.now)
+        };
         if let Some(after) = after_commit {
             let effects = failed(after, &mut self.h);
             self.h.apply(effects);
@@ -645,8 +810,15 @@ impl Sim {
 
     fn resolve(&mut self) {
         for resolution in std::mem::take(&mut self.resolutions) {
-            let resolved = if !self.is_calm && self.random.one_in(6) { None } else { Some(resolve_regexes(&resolution)) };
-            let effects = self.h.shard.regexes_resolved(self.h.now, &resolution.group_id, resolved);
+            let resolved = if !self.is_calm && self.random.one_in(6) {
+                None
+            } else {
+                Some(resolve_regexes(&resolution))
+            };
+            let effects = self
+                .h
+                .shard
+                .regexes_resolved(self.h.now, &resolution.group_id, resolved);
             self.h.apply(effects);
         }
     }
@@ -657,7 +829,13 @@ impl Sim {
             match (self.topics.get(topic).copied(), self.random.below(4)) {
                 (None, 0..=1) => {
                     self.ids += 1;
-                    self.topics.insert(topic, (Uuid::from_u128(0x1000 + u128::from(self.ids)), 1 + self.random.below(4) as i32));
+                    self.topics.insert(
+                        topic,
+                        (
+                            Uuid::from_u128(0x1000 + u128::from(self.ids)),
+                            1 + self.random.below(4) as i32,
+                        ),
+                    );
                 }
                 (Some((id, partitions)), 0) => {
                     self.topics.insert(topic, (id, partitions + 1));
@@ -669,7 +847,11 @@ impl Sim {
                 _ => {}
             }
         }
-        let topics: Vec<(&str, Uuid, i32)> = self.topics.iter().map(|(&name, &(id, partitions))| (name, id, partitions)).collect();
+        let topics: Vec<(&str, Uuid, i32)> = self
+            .topics
+            .iter()
+            .map(|(&name, &(id, partitions))| (name, id, partitions))
+            .collect();
         self.h.set_topics(self.version, &topics);
     }
 
@@ -682,10 +864,17 @@ impl Sim {
     fn restart(&mut self) {
         self.seen.restarts += 1;
         if let Some(committed) = self.uncommitted_from.take() {
-            let ends: Vec<usize> = self.h.batch_ends.iter().copied().filter(|end| *end > committed).collect();
+            let ends: Vec<usize> = self
+                .h
+                .batch_ends
+                .iter()
+                .copied()
+                .filter(|end| *end > committed)
+                .collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
             self.seen.losses += usize::from(kept < ends.len());
-            self.h.truncate_log(if kept == 0 { committed } else { ends[kept - 1] });
+            self.h
+                .truncate_log(if kept == 0 { committed } else { ends[kept - 1] });
         }
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
@@ -694,18 +883,36 @@ impl Sim {
         self.acknowledged.settle(&self.h.shard);
         self.resolutions.clear();
         self.group_epoch = 0;
-        for client in self.clients.iter_mut().filter(|client| matches!(client.doing, ClientState::Joining(_))) {
+        for client in self
+            .clients
+            .iter_mut()
+            .filter(|client| matches!(client.doing, ClientState::Joining(_)))
+        {
             client.doing = ClientState::Nothing;
         }
     }
 
     fn is_converged(&self) -> bool {
-        let living: Vec<&Client> = self.clients.iter().filter(|client| !client.has_crashed).collect();
+        let living: Vec<&Client> = self
+            .clients
+            .iter()
+            .filter(|client| !client.has_crashed)
+            .collect();
         match self.h.shard.group("g") {
             group if living.is_empty() => group.is_none_or(Group::is_empty),
-            _ if living.iter().any(|client| client.doing != ClientState::Working || client.told.is_some()) => false,
-            Some(Group::Consumer(group)) => group.state() == ConsumerGroupState::Stable && group.members().count() == living.len(),
-            Some(Group::Classic(group)) => group.is_in(ClassicGroupState::Stable) && group.members().count() == living.len(),
+            _ if living
+                .iter()
+                .any(|client| client.doing != ClientState::Working || client.told.is_some()) =>
+            {
+                false
+            }
+            Some(Group::Consumer(group)) => {
+                group.state() == ConsumerGroupState::Stable
+                    && group.members().count() == living.len()
+            }
+            Some(Group::Classic(group)) => {
+                group.is_in(ClassicGroupState::Stable) && group.members().count() == living.len()
+            }
             _ => false,
         }
     }
@@ -721,7 +928,11 @@ impl Sim {
             if self.uncommitted_from.is_none() {
                 every_member_has_a_session(&self.h, group, self.seed);
             }
-            assert!(group.common().group_epoch() >= self.group_epoch, "seed {}: the group epoch went back", self.seed);
+            assert!(
+                group.common().group_epoch() >= self.group_epoch,
+                "seed {}: the group epoch went back",
+                self.seed
+            );
             self.group_epoch = group.common().group_epoch();
         } else {
             self.group_epoch = 0;
@@ -730,16 +941,25 @@ impl Sim {
             self.acknowledged.group_is_empty();
         }
         self.no_two_clients_own_a_partition();
-        self.acknowledged.committed_offsets_never_go_back(&self.h.shard, self.seed);
+        self.acknowledged
+            .committed_offsets_never_go_back(&self.h.shard, self.seed);
     }
 
     /// Checks only clients with a current member epoch. The others are about to be fenced.
     fn no_two_clients_own_a_partition(&self) {
         let mut owners: BTreeMap<(Uuid, i32), &str> = BTreeMap::new();
-        for client in self.clients.iter().filter(|client| client.doing == ClientState::Working && !client.has_crashed) {
+        for client in self
+            .clients
+            .iter()
+            .filter(|client| client.doing == ClientState::Working && !client.has_crashed)
+        {
             let epoch = match self.h.shard.group("g") {
-                Some(Group::Consumer(group)) => group.member(&client.member_id).map(|member| member.member_epoch),
-                Some(Group::Classic(group)) if group.has_member(&client.member_id) => Some(group.generation_id()),
+                Some(Group::Consumer(group)) => group
+                    .member(&client.member_id)
+                    .map(|member| member.member_epoch),
+                Some(Group::Classic(group)) if group.has_member(&client.member_id) => {
+                    Some(group.generation_id())
+                }
                 _ => None,
             };
             if epoch != Some(client.epoch) {
@@ -748,7 +968,11 @@ impl Sim {
             for (&topic, partitions) in &client.owned {
                 for &partition in partitions {
                     let other = owners.insert((topic, partition), &client.member_id);
-                    assert_eq!(other, None, "seed {}: {} has {topic}-{partition} too", self.seed, client.member_id);
+                    assert_eq!(
+                        other, None,
+                        "seed {}: {} has {topic}-{partition} too",
+                        self.seed, client.member_id
+                    );
                 }
             }
         }
@@ -759,7 +983,9 @@ impl Sim {
             let reads = |client: &&Client| {
                 let by_regex = client.protocol == Protocol::Consumer
                     && client.regex.as_ref().is_some_and(|regex| {
-                        !regex.is_empty() && ::regex::Regex::new(&format!("^(?:{regex})$")).is_ok_and(|r| r.is_match(name))
+                        !regex.is_empty()
+                            && ::regex::Regex::new(&format!("^(?:{regex})$"))
+                                .is_ok_and(|r| r.is_match(name))
                     });
                 !client.has_crashed && (client.topics.iter().any(|topic| topic == name) || by_regex)
             };
@@ -767,7 +993,12 @@ impl Sim {
                 continue;
             }
             for partition in 0..partitions {
-                let owned = self.clients.iter().any(|client| client.owned.get(&id).is_some_and(|owned| owned.contains(&partition)));
+                let owned = self.clients.iter().any(|client| {
+                    client
+                        .owned
+                        .get(&id)
+                        .is_some_and(|owned| owned.contains(&partition))
+                });
                 // A classic leader learns of new partitions from its own metadata, which this test
                 // does not simulate. A group that was just migrated keeps the assignment of its
                 // last leader.
@@ -775,14 +1006,24 @@ impl Sim {
                     Some(Group::Consumer(group)) => group.common().assignment_timestamp_ms == 0,
                     _ => true,
                 };
-                assert!(owned || classic, "seed {}: nobody has {name}-{partition}: {:#?}", self.seed, self.h.shard.group("g"));
+                assert!(
+                    owned || classic,
+                    "seed {}: nobody has {name}-{partition}: {:#?}",
+                    self.seed,
+                    self.h.shard.group("g")
+                );
             }
         }
     }
 
     fn replay_gives_the_live_state(&self) {
         let restarted = self.h.restarted();
-        assert_eq!(self.h.shard.offsets(), restarted.shard.offsets(), "seed {}", self.seed);
+        assert_eq!(
+            self.h.shard.offsets(),
+            restarted.shard.offsets(),
+            "seed {}",
+            self.seed
+        );
         match (self.h.shard.group("g"), restarted.shard.group("g")) {
             (Some(Group::Consumer(live)), Some(Group::Consumer(loaded))) => {
                 let (mut live, mut loaded) = (live.clone(), loaded.clone());

@@ -52,17 +52,27 @@ pub struct GroupSpec<'a> {
 impl GroupSpec<'_> {
     pub fn partition_count(&self, topic: Uuid) -> Result<i32, PartitionAssignorError> {
         let image = self.image.topics.topic_by_id(topic);
-        let unknown =
-            || PartitionAssignorError(format!("Members are subscribed to topic {topic} which doesn't exist in the topic metadata."));
-        image.and_then(|topic| i32::try_from(topic.partition_count()).ok()).ok_or_else(unknown)
+        let unknown = || {
+            PartitionAssignorError(format!(
+                "Members are subscribed to topic {topic} which doesn't exist in the topic metadata."
+            ))
+        };
+        image
+            .and_then(|topic| i32::try_from(topic.partition_count()).ok())
+            .ok_or_else(unknown)
     }
 
     pub fn is_partition_assigned(&self, topic: Uuid, partition: i32) -> bool {
-        self.inverted.get(&topic).is_some_and(|owners| owners.contains_key(&partition))
+        self.inverted
+            .get(&topic)
+            .is_some_and(|owners| owners.contains_key(&partition))
     }
 
     pub fn is_partition_assignable(&self, topic: Uuid, partition: i32) -> bool {
-        self.assignable.is_none_or(|map| map.get(&topic).is_some_and(|partitions| partitions.contains(&partition)))
+        self.assignable.is_none_or(|map| {
+            map.get(&topic)
+                .is_some_and(|partitions| partitions.contains(&partition))
+        })
     }
 }
 
@@ -72,14 +82,21 @@ pub trait PartitionAssignor: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// Computes the target assignment. Members omitted from the result get no partitions.
-    fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError>;
+    fn assign(
+        &self,
+        group: &GroupSpec<'_>,
+    ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError>;
 }
 
 /// Looks up a built-in assignor by name or Kafka class name, like `group.consumer.assignors`.
 pub fn consumer_assignor(name: &str) -> Option<&'static dyn PartitionAssignor> {
     match name {
-        "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(&UniformAssignor),
-        "range" | "org.apache.kafka.coordinator.group.assignor.RangeAssignor" => Some(&RangeAssignor),
+        "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => {
+            Some(&UniformAssignor)
+        }
+        "range" | "org.apache.kafka.coordinator.group.assignor.RangeAssignor" => {
+            Some(&RangeAssignor)
+        }
         _ => None,
     }
 }

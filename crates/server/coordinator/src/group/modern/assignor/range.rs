@@ -40,7 +40,10 @@ impl PartitionAssignor for RangeAssignor {
         "range"
     }
 
-    fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
+    fn assign(
+        &self,
+        group: &GroupSpec<'_>,
+    ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
         let mut topics: BTreeMap<Uuid, RangeSplitter> = BTreeMap::new();
         for member in group.members.values() {
             for &topic in member.subscribed_topics.iter() {
@@ -48,18 +51,33 @@ impl PartitionAssignor for RangeAssignor {
                     ranges.subscribers += 1;
                 } else {
                     let partitions = group.partition_count(topic)?;
-                    topics.insert(topic, RangeSplitter { partitions, subscribers: 1, next: 0, larger: 0 });
+                    topics.insert(
+                        topic,
+                        RangeSplitter {
+                            partitions,
+                            subscribers: 1,
+                            next: 0,
+                            larger: 0,
+                        },
+                    );
                 }
             }
         }
         // Sort static members first, by instance id, so they keep their partitions across restarts.
         let mut members: Vec<_> = group.members.iter().collect();
-        members.shared_sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(id)));
+        members.shared_sort_by_key(|(id, member)| {
+            (
+                member.instance_id.is_none(),
+                member.instance_id.as_ref().unwrap_or(id),
+            )
+        });
         let mut assignment = BTreeMap::new();
         for (id, member) in members {
             let mut partitions = TopicPartitions::new();
             for topic in member.subscribed_topics.iter() {
-                let Some(ranges) = topics.get_mut(topic) else { continue };
+                let Some(ranges) = topics.get_mut(topic) else {
+                    continue;
+                };
                 let range = ranges.take();
                 if !range.is_empty() {
                     partitions.insert(*topic, range.collect());

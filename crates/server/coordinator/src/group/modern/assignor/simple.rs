@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_wire::common::uuid::Uuid;
 
-use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions};
+use super::{
+    GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions,
+};
 
 /// Kafka's `simple` assignor for share groups.
 #[derive(Clone, Copy, Debug)]
@@ -20,21 +22,38 @@ impl PartitionAssignor for SimpleAssignor {
         "simple"
     }
 
-    fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
-        let topics: BTreeSet<Uuid> = group.members.values().flat_map(|member| member.subscribed_topics.iter().copied()).collect();
+    fn assign(
+        &self,
+        group: &GroupSpec<'_>,
+    ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
+        let topics: BTreeSet<Uuid> = group
+            .members
+            .values()
+            .flat_map(|member| member.subscribed_topics.iter().copied())
+            .collect();
         let mut targets: BTreeMap<Uuid, Vec<(Uuid, i32)>> = BTreeMap::new();
         for &topic in &topics {
             let partitions = 0..group.partition_count(topic)?;
-            let assignable = partitions.filter(|&partition| group.is_partition_assignable(topic, partition));
-            targets.insert(topic, assignable.map(|partition| (topic, partition)).collect());
+            let assignable =
+                partitions.filter(|&partition| group.is_partition_assignable(topic, partition));
+            targets.insert(
+                topic,
+                assignable.map(|partition| (topic, partition)).collect(),
+            );
         }
         let mut assigned: Vec<BTreeSet<(Uuid, i32)>> = group
             .members
             .values()
             .map(|member| {
-                let held = member.assignment.iter().filter(|(topic, _)| member.subscribed_topics.contains(topic));
-                let held = held.flat_map(|(&topic, partitions)| partitions.iter().map(move |&partition| (topic, partition)));
-                held.filter(|&(topic, partition)| group.is_partition_assignable(topic, partition)).collect()
+                let held = member
+                    .assignment
+                    .iter()
+                    .filter(|(topic, _)| member.subscribed_topics.contains(topic));
+                let held = held.flat_map(|(&topic, partitions)| {
+                    partitions.iter().map(move |&partition| (topic, partition))
+                });
+                held.filter(|&(topic, partition)| group.is_partition_assignable(topic, partition))
+                    .collect()
             })
             .collect();
         if group.subscription_type == SubscriptionType::Homogeneous {
@@ -43,7 +62,11 @@ impl PartitionAssignor for SimpleAssignor {
             balance(&targets, &all, &mut assigned);
         } else {
             for (topic, targets) in targets {
-                let members = group.members.values().enumerate().filter(|(_, member)| member.subscribed_topics.contains(&topic));
+                let members = group
+                    .members
+                    .values()
+                    .enumerate()
+                    .filter(|(_, member)| member.subscribed_topics.contains(&topic));
                 let members: Vec<usize> = members.map(|(at, _)| at).collect();
                 balance(&targets, &members, &mut assigned);
             }
@@ -55,7 +78,12 @@ impl PartitionAssignor for SimpleAssignor {
             }
             topics
         };
-        Ok(group.members.keys().cloned().zip(assigned.into_iter().map(assignment)).collect())
+        Ok(group
+            .members
+            .keys()
+            .cloned()
+            .zip(assigned.into_iter().map(assignment))
+            .collect())
     }
 }
 
@@ -67,8 +95,9 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
     let sharing = members.len().div_ceil(targets.len());
     // Each partition goes to `sharing` members. The remainder is spread over the members.
     let total = sharing * targets.len();
-    let desired: Vec<usize> =
-        (0..members.len()).map(|at| (total * (at + 1)).div_ceil(members.len()) - (total * at).div_ceil(members.len())).collect();
+    let desired: Vec<usize> = (0..members.len())
+        .map(|at| (total * (at + 1)).div_ceil(members.len()) - (total * at).div_ceil(members.len()))
+        .collect();
     let scope: BTreeSet<(Uuid, i32)> = targets.iter().copied().collect();
     let mut counts = Vec::with_capacity(members.len());
     for (&member, &desired) in members.iter().zip(&desired) {
@@ -79,7 +108,10 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
         });
         counts.push(held.len() - surplus);
     }
-    let mut holders: BTreeMap<(Uuid, i32), BTreeSet<usize>> = targets.iter().map(|&target| (target, BTreeSet::new())).collect();
+    let mut holders: BTreeMap<(Uuid, i32), BTreeSet<usize>> = targets
+        .iter()
+        .map(|&target| (target, BTreeSet::new()))
+        .collect();
     for (at, &member) in members.iter().enumerate() {
         for target in assigned[member].intersection(&scope) {
             if let Some(holders) = holders.get_mut(target) {
@@ -95,11 +127,15 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
             counts[at] -= 1;
         }
     }
-    let mut unfilled: VecDeque<usize> = (0..members.len()).filter(|&at| counts[at] < desired[at]).collect();
+    let mut unfilled: VecDeque<usize> = (0..members.len())
+        .filter(|&at| counts[at] < desired[at])
+        .collect();
     for (target, holders) in &mut holders {
         let mut passed_over = 0;
         while holders.len() < sharing && passed_over < unfilled.len() {
-            let Some(at) = unfilled.pop_front() else { break };
+            let Some(at) = unfilled.pop_front() else {
+                break;
+            };
             if !holders.insert(at) {
                 unfilled.push_back(at);
                 passed_over += 1;
@@ -133,9 +169,27 @@ mod tests {
     fn image(topics: &[(Uuid, i32)]) -> MetadataImage {
         let mut delta = MetadataDelta::new(Arc::default());
         for &(topic_id, partitions) in topics {
-            delta.replay(&TopicRecord { name: topic_id.to_string(), topic_id, ..Default::default() }.into()).expect("a topic");
+            delta
+                .replay(
+                    &TopicRecord {
+                        name: topic_id.to_string(),
+                        topic_id,
+                        ..Default::default()
+                    }
+                    .into(),
+                )
+                .expect("a topic");
             for partition_id in 0..partitions {
-                delta.replay(&PartitionRecord { partition_id, topic_id, ..Default::default() }.into()).expect("a partition");
+                delta
+                    .replay(
+                        &PartitionRecord {
+                            partition_id,
+                            topic_id,
+                            ..Default::default()
+                        }
+                        .into(),
+                    )
+                    .expect("a partition");
             }
         }
         delta.apply(Provenance::default())
@@ -143,13 +197,30 @@ mod tests {
 
     type Members<'a> = Vec<(&'a str, Vec<Uuid>, TopicPartitions)>;
 
-    fn assign(image: &MetadataImage, kind: SubscriptionType, members: Members<'_>) -> BTreeMap<String, TopicPartitions> {
+    fn assign(
+        image: &MetadataImage,
+        kind: SubscriptionType,
+        members: Members<'_>,
+    ) -> BTreeMap<String, TopicPartitions> {
         let members = members.into_iter().map(|(id, topics, assignment)| {
             let subscribed_topics = Arc::new(topics.into_iter().collect());
-            (id.to_owned(), MemberSpec { subscribed_topics, assignment, ..MemberSpec::default() })
+            (
+                id.to_owned(),
+                MemberSpec {
+                    subscribed_topics,
+                    assignment,
+                    ..MemberSpec::default()
+                },
+            )
         });
         let inverted = BTreeMap::new();
-        let group = GroupSpec { members: members.collect(), subscription_type: kind, inverted: &inverted, assignable: None, image };
+        let group = GroupSpec {
+            members: members.collect(),
+            subscription_type: kind,
+            inverted: &inverted,
+            assignable: None,
+            image,
+        };
         SimpleAssignor.assign(&group).expect("an assignment")
     }
 
@@ -160,20 +231,43 @@ mod tests {
     #[test]
     fn single_partition_is_shared_by_all_members() {
         let image = image(&[(T1, 1)]);
-        let members = ["a", "b", "c"].map(|id| (id, vec![T1], TopicPartitions::new())).to_vec();
+        let members = ["a", "b", "c"]
+            .map(|id| (id, vec![T1], TopicPartitions::new()))
+            .to_vec();
         let assigned = assign(&image, Homogeneous, members);
-        assert!(assigned.values().all(|it| *it == partitions(T1, [0])), "{assigned:?}");
+        assert!(
+            assigned.values().all(|it| *it == partitions(T1, [0])),
+            "{assigned:?}"
+        );
     }
 
     #[test]
     fn partitions_are_spread_evenly_and_kept() {
         let image = image(&[(T1, 4)]);
-        let alone = assign(&image, Homogeneous, vec![("a", vec![T1], TopicPartitions::new())]);
+        let alone = assign(
+            &image,
+            Homogeneous,
+            vec![("a", vec![T1], TopicPartitions::new())],
+        );
         assert_eq!(alone["a"], partitions(T1, 0..4));
-        let two = assign(&image, Homogeneous, vec![("a", vec![T1], alone["a"].clone()), ("b", vec![T1], TopicPartitions::new())]);
+        let two = assign(
+            &image,
+            Homogeneous,
+            vec![
+                ("a", vec![T1], alone["a"].clone()),
+                ("b", vec![T1], TopicPartitions::new()),
+            ],
+        );
         assert_eq!((two["a"][&T1].len(), two["b"][&T1].len()), (2, 2));
         assert!(two["a"][&T1].is_disjoint(&two["b"][&T1]));
-        let again = assign(&image, Homogeneous, vec![("a", vec![T1], two["a"].clone()), ("b", vec![T1], two["b"].clone())]);
+        let again = assign(
+            &image,
+            Homogeneous,
+            vec![
+                ("a", vec![T1], two["a"].clone()),
+                ("b", vec![T1], two["b"].clone()),
+            ],
+        );
         assert_eq!(again, two);
         let back = assign(&image, Homogeneous, vec![("a", vec![T1], two["a"].clone())]);
         assert_eq!(back["a"], partitions(T1, 0..4));
@@ -184,10 +278,25 @@ mod tests {
         for (count, members) in [(3, 2), (2, 3), (5, 7), (7, 5), (1, 4), (6, 3)] {
             let image = image(&[(T1, count)]);
             let names: Vec<String> = (0..members).map(|at| format!("m{at}")).collect();
-            let assigned = assign(&image, Homogeneous, names.iter().map(|id| (id.as_str(), vec![T1], TopicPartitions::new())).collect());
-            let had: BTreeSet<i32> = assigned.values().filter_map(|it| it.get(&T1)).flatten().copied().collect();
+            let assigned = assign(
+                &image,
+                Homogeneous,
+                names
+                    .iter()
+                    .map(|id| (id.as_str(), vec![T1], TopicPartitions::new()))
+                    .collect(),
+            );
+            let had: BTreeSet<i32> = assigned
+                .values()
+                .filter_map(|it| it.get(&T1))
+                .flatten()
+                .copied()
+                .collect();
             assert_eq!(had.len() as i32, count);
-            assert!(assigned.values().all(|it| !it.is_empty()), "{count} partitions, {members} members: {assigned:?}");
+            assert!(
+                assigned.values().all(|it| !it.is_empty()),
+                "{count} partitions, {members} members: {assigned:?}"
+            );
         }
     }
 
@@ -195,7 +304,14 @@ mod tests {
     fn members_get_only_subscribed_topics() {
         let image = image(&[(T1, 2), (T2, 3)]);
         let held = partitions(T2, 0..3);
-        let assigned = assign(&image, Heterogeneous, vec![("a", vec![T1], held), ("b", vec![T1, T2], TopicPartitions::new())]);
+        let assigned = assign(
+            &image,
+            Heterogeneous,
+            vec![
+                ("a", vec![T1], held),
+                ("b", vec![T1, T2], TopicPartitions::new()),
+            ],
+        );
         assert_eq!(assigned["a"].keys().copied().collect::<Vec<_>>(), [T1]);
         assert_eq!(assigned["b"][&T2], (0..3).collect());
         assert!(assign(&image, Heterogeneous, Vec::new()).is_empty());

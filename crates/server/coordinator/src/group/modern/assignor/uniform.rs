@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
 
-use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions, uniform_heterogeneous};
+use super::{
+    GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions,
+    uniform_heterogeneous,
+};
 
 /// Kafka's `uniform` assignor.
 #[derive(Debug)]
@@ -17,7 +20,10 @@ impl PartitionAssignor for UniformAssignor {
         "uniform"
     }
 
-    fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
+    fn assign(
+        &self,
+        group: &GroupSpec<'_>,
+    ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
         if group.members.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -28,8 +34,17 @@ impl PartitionAssignor for UniformAssignor {
     }
 }
 
-fn assign_homogeneous(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
-    let Some(topics) = group.members.values().next().map(|member| &member.subscribed_topics) else { return Ok(BTreeMap::new()) };
+fn assign_homogeneous(
+    group: &GroupSpec<'_>,
+) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
+    let Some(topics) = group
+        .members
+        .values()
+        .next()
+        .map(|member| &member.subscribed_topics)
+    else {
+        return Ok(BTreeMap::new());
+    };
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -37,7 +52,11 @@ fn assign_homogeneous(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPar
     let mut total = 0usize;
     for &topic in topics.iter() {
         let partitions = group.partition_count(topic)?;
-        unassigned.extend((0..partitions).filter(|&p| !group.is_partition_assigned(topic, p)).map(|p| (topic, p)));
+        unassigned.extend(
+            (0..partitions)
+                .filter(|&p| !group.is_partition_assigned(topic, p))
+                .map(|p| (topic, p)),
+        );
         total += usize::try_from(partitions).unwrap_or(0);
     }
     let members = group.members.len();
@@ -78,13 +97,17 @@ fn assign_homogeneous(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPar
     }
     let mut unassigned = unassigned.into_iter();
     for (id, left) in wanting {
-        let Some(partitions) = assignment.get_mut(id) else { continue };
+        let Some(partitions) = assignment.get_mut(id) else {
+            continue;
+        };
         for (topic, partition) in unassigned.by_ref().take(left) {
             partitions.entry(topic).or_default().insert(partition);
         }
     }
     if unassigned.next().is_some() {
-        return Err(PartitionAssignorError("Partitions were left unassigned".to_owned()));
+        return Err(PartitionAssignorError(
+            "Partitions were left unassigned".to_owned(),
+        ));
     }
     Ok(assignment)
 }

@@ -25,7 +25,9 @@ struct Topic {
     owners: Vec<Option<usize>>,
 }
 
-pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
+pub(super) fn assign(
+    group: &GroupSpec<'_>,
+) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
     let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
     for (index, member) in group.members.values().enumerate() {
         for &id in member.subscribed_topics.iter() {
@@ -33,7 +35,11 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
                 std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
                 std::collections::btree_map::Entry::Vacant(entry) => {
                     let partitions = usize::try_from(group.partition_count(id)?).unwrap_or(0);
-                    entry.insert(Topic { id, subscribers: Vec::new(), owners: vec![None; partitions] })
+                    entry.insert(Topic {
+                        id,
+                        subscribers: Vec::new(),
+                        owners: vec![None; partitions],
+                    })
                 }
             };
             topic.subscribers.push(index);
@@ -44,10 +50,19 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
     }
     let mut loads = vec![0usize; group.members.len()];
     for (index, member) in group.members.values().enumerate() {
-        for (topic, partitions) in member.assignment.iter().filter(|(topic, _)| member.subscribed_topics.contains(topic)) {
-            let Some(topic) = topics.get_mut(topic) else { continue };
+        for (topic, partitions) in member
+            .assignment
+            .iter()
+            .filter(|(topic, _)| member.subscribed_topics.contains(topic))
+        {
+            let Some(topic) = topics.get_mut(topic) else {
+                continue;
+            };
             for &partition in partitions {
-                if let Some(owner @ None) = usize::try_from(partition).ok().and_then(|p| topic.owners.get_mut(p)) {
+                if let Some(owner @ None) = usize::try_from(partition)
+                    .ok()
+                    .and_then(|p| topic.owners.get_mut(p))
+                {
                     *owner = Some(index);
                     loads[index] += 1;
                 }
@@ -65,15 +80,28 @@ pub(super) fn assign(group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPart
 
 /// Sorts topics with more partitions per subscriber first, then those with fewer subscribers.
 fn assignment_order(a: &Topic, b: &Topic) -> Ordering {
-    let (a_share, b_share) = (a.owners.len() * b.subscribers.len(), b.owners.len() * a.subscribers.len());
-    b_share.cmp(&a_share).then(a.subscribers.len().cmp(&b.subscribers.len())).then(a.id.cmp(&b.id))
+    let (a_share, b_share) = (
+        a.owners.len() * b.subscribers.len(),
+        b.owners.len() * a.subscribers.len(),
+    );
+    b_share
+        .cmp(&a_share)
+        .then(a.subscribers.len().cmp(&b.subscribers.len()))
+        .then(a.id.cmp(&b.id))
 }
 
 fn place_unassigned(topic: &mut Topic, loads: &mut [usize]) {
     let mut queue = std::collections::BTreeSet::new();
-    queue.extend(topic.subscribers.iter().map(|&member| (loads[member], member)));
+    queue.extend(
+        topic
+            .subscribers
+            .iter()
+            .map(|&member| (loads[member], member)),
+    );
     for owner in topic.owners.iter_mut().filter(|owner| owner.is_none()) {
-        let Some((load, member)) = queue.pop_first() else { return };
+        let Some((load, member)) = queue.pop_first() else {
+            return;
+        };
         *owner = Some(member);
         loads[member] = load + 1;
         queue.insert((load + 1, member));
@@ -83,7 +111,10 @@ fn place_unassigned(topic: &mut Topic, loads: &mut [usize]) {
 fn balance(topics: &mut [Topic], loads: &mut [usize]) {
     for _ in 0..MAX_ROUNDS {
         let mut moved = 0;
-        for topic in topics.iter_mut().filter(|topic| topic.subscribers.len() > 1) {
+        for topic in topics
+            .iter_mut()
+            .filter(|topic| topic.subscribers.len() > 1)
+        {
             moved += balance_topic(topic, loads);
         }
         if moved == 0 {
@@ -96,12 +127,24 @@ fn balance(topics: &mut [Topic], loads: &mut [usize]) {
 fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
     let mut partitions_of: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (partition, owner) in topic.owners.iter().enumerate() {
-        partitions_of.entry(owner.unwrap_or(usize::MAX)).or_default().push(partition);
+        partitions_of
+            .entry(owner.unwrap_or(usize::MAX))
+            .or_default()
+            .push(partition);
     }
     let mut least = std::collections::BTreeSet::new();
-    least.extend(topic.subscribers.iter().map(|&member| (loads[member], member)));
-    let mut most: std::collections::BTreeSet<(usize, usize)> =
-        topic.subscribers.iter().filter(|member| partitions_of.contains_key(member)).map(|&member| (loads[member], member)).collect_set();
+    least.extend(
+        topic
+            .subscribers
+            .iter()
+            .map(|&member| (loads[member], member)),
+    );
+    let mut most: std::collections::BTreeSet<(usize, usize)> = topic
+        .subscribers
+        .iter()
+        .filter(|member| partitions_of.contains_key(member))
+        .map(|&member| (loads[member], member))
+        .collect_set();
     let mut moved = 0;
     while let (Some(&(high, from)), Some(&(low, to))) = (most.last(), least.first()) {
         if high <= low + 1 {
@@ -128,11 +171,19 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
 
 fn build_assignment(group: &GroupSpec<'_>, topics: &[Topic]) -> BTreeMap<String, TopicPartitions> {
     let ids: Vec<&String> = group.members.keys().collect();
-    let mut assignment: BTreeMap<String, TopicPartitions> = ids.iter().map(|&id| (id.clone(), TopicPartitions::new())).collect_map();
+    let mut assignment: BTreeMap<String, TopicPartitions> = ids
+        .iter()
+        .map(|&id| (id.clone(), TopicPartitions::new()))
+        .collect_map();
     for topic in topics {
         for (partition, owner) in topic.owners.iter().enumerate() {
-            let Some(partitions) = owner.and_then(|owner| assignment.get_mut(ids[owner])) else { continue };
-            partitions.entry(topic.id).or_default().extend(i32::try_from(partition));
+            let Some(partitions) = owner.and_then(|owner| assignment.get_mut(ids[owner])) else {
+                continue;
+            };
+            partitions
+                .entry(topic.id)
+                .or_default()
+                .extend(i32::try_from(partition));
         }
     }
     assignment

@@ -12,7 +12,9 @@ use ottla_wire::protocol::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
 use ottla_wire::protocol::messages::streams_group_heartbeat_response as heartbeat_response;
-use ottla_wire::protocol::messages::{OffsetCommitRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_wire::protocol::messages::{
+    OffsetCommitRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 
 use super::tasks::{TaskSets, Tasks};
 use super::*;
@@ -35,7 +37,10 @@ pub(super) fn topology(epoch: i32) -> Topology {
         subtopologies: vec![Subtopology {
             subtopology_id: "0".to_owned(),
             source_topics: vec![SOURCE.to_owned()],
-            state_changelog_topics: vec![TopicInfo { name: CHANGELOG.to_owned(), ..Default::default() }],
+            state_changelog_topics: vec![TopicInfo {
+                name: CHANGELOG.to_owned(),
+                ..Default::default()
+            }],
             ..Default::default()
         }],
         ..Default::default()
@@ -55,7 +60,14 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(id: &str, process: &str) -> Client {
-        Client { id: id.to_owned(), process: process.to_owned(), instance: None, zone: None, epoch: 0, owned: Tasks::default() }
+        Client {
+            id: id.to_owned(),
+            process: process.to_owned(),
+            instance: None,
+            zone: None,
+            epoch: 0,
+            owned: Tasks::default(),
+        }
     }
 
     pub(super) fn request(&self) -> StreamsGroupHeartbeatRequest {
@@ -73,7 +85,13 @@ impl Client {
             member_id: self.id.clone(),
             member_epoch: self.epoch,
             instance_id: self.instance.clone(),
-            client_tags: self.zone.map(|zone| vec![KeyValue { key: "zone".to_owned(), value: zone.to_owned(), ..Default::default() }]),
+            client_tags: self.zone.map(|zone| {
+                vec![KeyValue {
+                    key: "zone".to_owned(),
+                    value: zone.to_owned(),
+                    ..Default::default()
+                }]
+            }),
             endpoint_information_epoch: 0,
             rebalance_timeout_ms: if is_joining { REBALANCE_TIMEOUT_MS } else { -1 },
             topology: is_joining.then(|| topology(1)),
@@ -86,7 +104,12 @@ impl Client {
     }
 
     pub(super) fn leaving(&self, member_epoch: i32) -> StreamsGroupHeartbeatRequest {
-        StreamsGroupHeartbeatRequest { member_epoch, topology: None, process_id: None, ..self.request() }
+        StreamsGroupHeartbeatRequest {
+            member_epoch,
+            topology: None,
+            process_id: None,
+            ..self.request()
+        }
     }
 
     /// Applies the assignment in a heartbeat response.
@@ -99,15 +122,33 @@ impl Client {
         self.epoch = response.member_epoch;
         let sets = |tasks: &Option<Vec<heartbeat_response::TaskIds>>| -> Option<TaskSets> {
             let tasks = tasks.as_ref()?.iter();
-            Some(tasks.map(|task| (task.subtopology_id.clone(), task.partitions.iter().copied().collect())).collect())
+            Some(
+                tasks
+                    .map(|task| {
+                        (
+                            task.subtopology_id.clone(),
+                            task.partitions.iter().copied().collect(),
+                        )
+                    })
+                    .collect(),
+            )
         };
-        if let (Some(active), Some(standby)) = (sets(&response.active_tasks), sets(&response.standby_tasks)) {
-            self.owned = Tasks { active, standby, warmup: TaskSets::new() };
+        if let (Some(active), Some(standby)) =
+            (sets(&response.active_tasks), sets(&response.standby_tasks))
+        {
+            self.owned = Tasks {
+                active,
+                standby,
+                warmup: TaskSets::new(),
+            };
         }
     }
 }
 
-pub(super) fn send(h: &mut Harness, request: StreamsGroupHeartbeatRequest) -> StreamsHeartbeatAnswer {
+pub(super) fn send(
+    h: &mut Harness,
+    request: StreamsGroupHeartbeatRequest,
+) -> StreamsHeartbeatAnswer {
     let (answer, effects) = h.shard.streams_group_heartbeat(h.now, &h.client(), request);
     h.apply(effects);
     answer
@@ -131,16 +172,33 @@ fn run_until_stable(h: &mut Harness, clients: &mut [Client]) {
 pub(super) fn set_topics(h: &mut Harness, topics: &[(&str, i32)]) {
     let version = h.shard.topics().image().provenance.offset + 1;
     let id = |name: &str| Uuid::from_u128(name.bytes().map(u128::from).sum());
-    let with_ids: Vec<(&str, Uuid, i32)> = topics.iter().map(|&(name, partitions)| (name, id(name), partitions)).collect();
+    let with_ids: Vec<(&str, Uuid, i32)> = topics
+        .iter()
+        .map(|&(name, partitions)| (name, id(name), partitions))
+        .collect();
     let image = image_with_topics(version, &with_ids);
     let changed = [SOURCE, CHANGELOG].map(str::to_owned).into();
-    h.shard.on_new_metadata_image(Arc::clone(&image), &TopicsDelta { changed, created: true });
+    h.shard.on_new_metadata_image(
+        Arc::clone(&image),
+        &TopicsDelta {
+            changed,
+            created: true,
+        },
+    );
 }
 
 fn harness(initial_delay_ms: i32) -> Harness {
     let config = GroupCoordinatorConfig {
-        streams_initial_rebalance_delay_ms: Bounded { default: initial_delay_ms, min: 0, max: i32::MAX },
-        streams_assignment_interval_ms: Bounded { default: 0, min: 0, max: 0 },
+        streams_initial_rebalance_delay_ms: Bounded {
+            default: initial_delay_ms,
+            min: 0,
+            max: i32::MAX,
+        },
+        streams_assignment_interval_ms: Bounded {
+            default: 0,
+            min: 0,
+            max: 0,
+        },
         ..GroupCoordinatorConfig::default()
     };
     let mut h = Harness::with_config(config);
@@ -153,15 +211,27 @@ pub(super) fn group(shard: &GroupShard) -> &StreamsGroup {
 }
 
 fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
-    response.status.iter().flatten().map(|status| status.status_code).collect()
+    response
+        .status
+        .iter()
+        .flatten()
+        .map(|status| status.status_code)
+        .collect()
 }
 
 fn tasks(partitions: &[i32]) -> TaskSets {
-    if partitions.is_empty() { TaskSets::new() } else { BTreeMap::from([("0".to_owned(), partitions.iter().copied().collect())]) }
+    if partitions.is_empty() {
+        TaskSets::new()
+    } else {
+        BTreeMap::from([("0".to_owned(), partitions.iter().copied().collect())])
+    }
 }
 
 fn error(response: &StreamsGroupHeartbeatResponse) -> (ErrorCode, &str) {
-    (ErrorCode::from_code(response.error_code), response.error_message.as_deref().unwrap_or(""))
+    (
+        ErrorCode::from_code(response.error_code),
+        response.error_message.as_deref().unwrap_or(""),
+    )
 }
 
 #[test]
@@ -173,13 +243,25 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
     assert_eq!(statuses(&first.response), [5, 1]);
     assert!(first.topics_to_create.is_empty());
     a.follow(&first.response);
-    assert_eq!((a.epoch, group(&h.shard).state()), (1, StreamsGroupState::NotReady));
+    assert_eq!(
+        (a.epoch, group(&h.shard).state()),
+        (1, StreamsGroupState::NotReady)
+    );
 
     set_topics(&mut h, &[(SOURCE, TASKS)]);
     let second = send(&mut h, a.request());
     assert_eq!(statuses(&second.response), [5, 3]);
-    let [topic] = second.topics_to_create.as_slice() else { panic!("a topic to create") };
-    assert_eq!((topic.name.as_str(), topic.num_partitions, topic.replication_factor), (CHANGELOG, TASKS, -1));
+    let [topic] = second.topics_to_create.as_slice() else {
+        panic!("a topic to create")
+    };
+    assert_eq!(
+        (
+            topic.name.as_str(),
+            topic.num_partitions,
+            topic.replication_factor
+        ),
+        (CHANGELOG, TASKS, -1)
+    );
 
     set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
     assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [5]);
@@ -190,7 +272,10 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
     for client in [&mut a, &mut b] {
         assert_eq!(statuses(&heartbeat_once(&mut h, client)), [0i8; 0]);
     }
-    assert_eq!((a.owned.active.clone(), b.owned.active.clone()), (tasks(&[0, 2]), tasks(&[1, 3])));
+    assert_eq!(
+        (a.owned.active.clone(), b.owned.active.clone()),
+        (tasks(&[0, 2]), tasks(&[1, 3]))
+    );
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
 }
 
@@ -204,13 +289,19 @@ fn new_member_gets_tasks_after_revocation() {
     assert!(b.owned.active.is_empty());
     let before = a.epoch;
     let revoking = heartbeat_once(&mut h, &mut a);
-    assert_eq!((revoking.member_epoch, a.owned.active.clone()), (before, tasks(&[0, 1])));
+    assert_eq!(
+        (revoking.member_epoch, a.owned.active.clone()),
+        (before, tasks(&[0, 1]))
+    );
     // The coordinator has not yet seen the revocation.
     heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
-    assert_eq!((b.owned.active.clone(), a.epoch, b.epoch), (tasks(&[2, 3]), 3, 3));
+    assert_eq!(
+        (b.owned.active.clone(), a.epoch, b.epoch),
+        (tasks(&[2, 3]), 3, 3)
+    );
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
     // Nothing has changed, so the response contains nothing.
     let quiet = heartbeat_once(&mut h, &mut a);
@@ -226,7 +317,13 @@ fn member_that_does_not_revoke_in_time_is_fenced() {
     send(&mut h, a.request());
     h.advance(REBALANCE_TIMEOUT_MS as u64);
     let fenced = heartbeat_once(&mut h, &mut a);
-    assert_eq!(error(&fenced), (ErrorCode::UnknownMemberId, "Member a is not a member of group g."));
+    assert_eq!(
+        error(&fenced),
+        (
+            ErrorCode::UnknownMemberId,
+            "Member a is not a member of group g."
+        )
+    );
     heartbeat_once(&mut h, &mut b);
     assert_eq!(b.owned.active, tasks(&[0, 1, 2, 3]));
 }
@@ -241,18 +338,34 @@ fn members_are_removed_on_session_timeout_or_leave() {
     heartbeat_once(&mut h, &mut b);
     h.advance(1);
     assert_eq!(group(&h.shard).members().keys().collect::<Vec<_>>(), ["b"]);
-    let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..b.request() };
+    let leave = StreamsGroupHeartbeatRequest {
+        member_epoch: -1,
+        topology: None,
+        process_id: None,
+        ..b.request()
+    };
     let left = send(&mut h, leave.clone()).response;
-    assert_eq!((left.member_id.as_str(), left.member_epoch, left.error_code), ("b", -1, 0));
+    assert_eq!(
+        (left.member_id.as_str(), left.member_epoch, left.error_code),
+        ("b", -1, 0)
+    );
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Empty);
-    assert_eq!(error(&send(&mut h, leave).response).0, ErrorCode::UnknownMemberId);
+    assert_eq!(
+        error(&send(&mut h, leave).response).0,
+        ErrorCode::UnknownMemberId
+    );
 }
 
 #[test]
 fn a_member_whose_leave_cannot_be_written_still_expires() {
     let (mut h, mut a) = (harness(0), Client::new("a", "p"));
     heartbeat_once(&mut h, &mut a);
-    let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..a.request() };
+    let leave = StreamsGroupHeartbeatRequest {
+        member_epoch: -1,
+        topology: None,
+        process_id: None,
+        ..a.request()
+    };
     let (_, unwritten) = h.shard.streams_group_heartbeat(h.now, &h.client(), leave);
     assert!(!unwritten.records.is_empty());
     h.advance(SESSION_TIMEOUT_MS);
@@ -265,21 +378,33 @@ fn wrong_member_epochs_are_fenced() {
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     heartbeat_once(&mut h, &mut a);
     let old = a.request();
-    let ahead = StreamsGroupHeartbeatRequest { member_epoch: a.epoch + 1, ..a.request() };
-    let text = "The streams group member has a greater member epoch (3) than the one known by the group coordinator (2). The member must \
-                abandon all its partitions and rejoin.";
-    assert_eq!(error(&send(&mut h, ahead).response), (ErrorCode::FencedMemberEpoch, text));
+    let ahead = StreamsGroupHeartbeatRequest {
+        member_epoch: a.epoch + 1,
+        ..a.request()
+    };
+    let text = "The streams group member has a greater member epoch (3) than the one known by the \
+                group coordinator (2). The member must abandon all its partitions and rejoin.";
+    assert_eq!(
+        error(&send(&mut h, ahead).response),
+        (ErrorCode::FencedMemberEpoch, text)
+    );
     heartbeat_once(&mut h, &mut b);
     for _ in 0..2 {
         heartbeat_once(&mut h, &mut a);
     }
     assert_eq!(a.epoch, 3);
     // The member claims tasks of the previous epoch.
-    let text = "The streams group member has a smaller member epoch (2) than the one known by the group coordinator (3). The member must \
-                abandon all its partitions and rejoin.";
-    assert_eq!(error(&send(&mut h, old).response), (ErrorCode::FencedMemberEpoch, text));
+    let text = "The streams group member has a smaller member epoch (2) than the one known by the \
+                group coordinator (3). The member must abandon all its partitions and rejoin.";
+    assert_eq!(
+        error(&send(&mut h, old).response),
+        (ErrorCode::FencedMemberEpoch, text)
+    );
     // Simulate a lost response: the member sends its old epoch but owns only assigned tasks.
-    let lost = StreamsGroupHeartbeatRequest { member_epoch: 2, ..a.request() };
+    let lost = StreamsGroupHeartbeatRequest {
+        member_epoch: 2,
+        ..a.request()
+    };
     assert_eq!(error(&send(&mut h, lost).response).0, ErrorCode::None);
 }
 
@@ -290,7 +415,10 @@ fn lost_assignment_is_resent() {
     let lost = send(&mut h, a.request()).response;
     a.epoch = lost.member_epoch;
     let told = heartbeat_once(&mut h, &mut a);
-    assert_eq!((told.member_epoch, a.owned.active.clone()), (lost.member_epoch, tasks(&[0, 1, 2, 3])));
+    assert_eq!(
+        (told.member_epoch, a.owned.active.clone()),
+        (lost.member_epoch, tasks(&[0, 1, 2, 3]))
+    );
     assert_eq!(heartbeat_once(&mut h, &mut a).active_tasks, None);
 }
 
@@ -299,9 +427,18 @@ fn topology_cannot_be_changed() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     heartbeat_once(&mut h, &mut a);
-    let joining = |epoch| StreamsGroupHeartbeatRequest { topology: Some(topology(epoch)), ..Client::new("b", "q").request() };
+    let joining = |epoch| StreamsGroupHeartbeatRequest {
+        topology: Some(topology(epoch)),
+        ..Client::new("b", "q").request()
+    };
     let updated = send(&mut h, joining(2)).response;
-    assert_eq!(error(&updated), (ErrorCode::InvalidRequest, "Topology updates are not supported yet."));
+    assert_eq!(
+        error(&updated),
+        (
+            ErrorCode::InvalidRequest,
+            "Topology updates are not supported yet."
+        )
+    );
     let stale = send(&mut h, joining(0)).response;
     assert_eq!((stale.error_code, statuses(&stale)), (0, vec![0]));
     let detail = "The member's topology epoch 0 is behind the group's topology epoch 1.";
@@ -323,7 +460,10 @@ fn topic_creation_and_deletion_are_detected() {
     set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut a);
-    assert_eq!((a.owned.active.clone(), group(&h.shard).state()), (tasks(&[0, 1, 2, 3]), StreamsGroupState::Stable));
+    assert_eq!(
+        (a.owned.active.clone(), group(&h.shard).state()),
+        (tasks(&[0, 1, 2, 3]), StreamsGroupState::Stable)
+    );
 }
 
 #[test]
@@ -340,27 +480,49 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
         heartbeat_once(&mut h, &mut a);
         heartbeat_once(&mut h, &mut b);
     }
-    assert_eq!((a.owned.standby.clone(), b.owned.standby.clone()), (b.owned.active.clone(), a.owned.active.clone()));
+    assert_eq!(
+        (a.owned.standby.clone(), b.owned.standby.clone()),
+        (b.owned.active.clone(), a.owned.active.clone())
+    );
     let configs = &group(&h.shard).last_assignment_configs;
-    assert_eq!(configs.get("num.standby.replicas").map(String::as_str), Some("1"));
+    assert_eq!(
+        configs.get("num.standby.replicas").map(String::as_str),
+        Some("1")
+    );
 }
 
 #[test]
 fn assignment_interval_is_respected() {
     let mut h = harness(0);
-    h.shard.config.streams_assignment_interval_ms = Bounded { default: 1_000, min: 0, max: 1_000 };
+    h.shard.config.streams_assignment_interval_ms = Bounded {
+        default: 1_000,
+        min: 0,
+        max: 1_000,
+    };
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     heartbeat_once(&mut h, &mut a);
     let delayed = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&delayed), [5]);
-    assert_eq!(delayed.status.unwrap_or_default()[0].status_detail, "Assignment delayed due to the configured assignment interval.");
+    assert_eq!(
+        delayed.status.unwrap_or_default()[0].status_detail,
+        "Assignment delayed due to the configured assignment interval."
+    );
     h.advance(1_000);
     assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [0i8; 0]);
-    assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
+    assert_eq!(
+        group(&h.shard).assignment_epoch,
+        group(&h.shard).group_epoch
+    );
     // A backward clock jump must not delay the assignment.
     h.now.wall_ms -= 3_600_000;
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut Client::new("c", "r"))), [0i8; 0]);
-    assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
+    assert_eq!(
+        statuses(&heartbeat_once(&mut h, &mut Client::new("c", "r"))),
+        [0i8; 0]
+    );
+    assert_eq!(
+        group(&h.shard).assignment_epoch,
+        group(&h.shard).group_epoch
+    );
 }
 
 #[test]
@@ -369,14 +531,29 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
-    let leave = |client: &Client| StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..client.request() };
-    send(&mut h, StreamsGroupHeartbeatRequest { shutdown_application: true, ..leave(&a) });
+    let leave = |client: &Client| StreamsGroupHeartbeatRequest {
+        member_epoch: -1,
+        topology: None,
+        process_id: None,
+        ..client.request()
+    };
+    send(
+        &mut h,
+        StreamsGroupHeartbeatRequest {
+            shutdown_application: true,
+            ..leave(&a)
+        },
+    );
     let told = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&told), [4]);
-    let detail = "Streams group member a encountered a fatal error and requested a shutdown for the entire application.";
+    let detail = "Streams group member a encountered a fatal error and requested a shutdown for \
+                  the entire application.";
     assert_eq!(told.status.unwrap_or_default()[0].status_detail, detail);
     send(&mut h, leave(&b));
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut Client::new("c", "p"))), [0i8; 0]);
+    assert_eq!(
+        statuses(&heartbeat_once(&mut h, &mut Client::new("c", "p"))),
+        [0i8; 0]
+    );
 }
 
 #[test]
@@ -384,20 +561,56 @@ fn response_lists_partitions_by_endpoint() {
     let mut h = harness(0);
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     heartbeat_once(&mut h, &mut b);
-    let endpoint = Some(Endpoint { host: "host".to_owned(), port: 7, ..Default::default() });
-    let joined = send(&mut h, StreamsGroupHeartbeatRequest { user_endpoint: endpoint, ..a.request() }).response;
+    let endpoint = Some(Endpoint {
+        host: "host".to_owned(),
+        port: 7,
+        ..Default::default()
+    });
+    let joined = send(
+        &mut h,
+        StreamsGroupHeartbeatRequest {
+            user_endpoint: endpoint,
+            ..a.request()
+        },
+    )
+    .response;
     a.follow(&joined);
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut b);
     let given = heartbeat_once(&mut h, &mut a);
     assert_eq!(given.endpoint_information_epoch, 2);
-    let told = send(&mut h, b.request()).response.partitions_by_user_endpoint.unwrap_or_default();
-    let [by_endpoint] = told.as_slice() else { panic!("one endpoint: {told:?}") };
-    assert_eq!((by_endpoint.user_endpoint.host.as_str(), by_endpoint.user_endpoint.port), ("host", 7));
-    let [topic] = by_endpoint.active_partitions.as_slice() else { panic!("one topic") };
-    assert_eq!((topic.topic.as_str(), topic.partitions.clone()), (SOURCE, a.owned.active["0"].iter().copied().collect::<Vec<_>>()));
-    let known = StreamsGroupHeartbeatRequest { endpoint_information_epoch: 2, ..b.request() };
-    assert_eq!(send(&mut h, known).response.partitions_by_user_endpoint, None);
+    let told = send(&mut h, b.request())
+        .response
+        .partitions_by_user_endpoint
+        .unwrap_or_default();
+    let [by_endpoint] = told.as_slice() else {
+        panic!("one endpoint: {told:?}")
+    };
+    assert_eq!(
+        (
+            by_endpoint.user_endpoint.host.as_str(),
+            by_endpoint.user_endpoint.port
+        ),
+        ("host", 7)
+    );
+    let [topic] = by_endpoint.active_partitions.as_slice() else {
+        panic!("one topic")
+    };
+    assert_eq!(
+        (topic.topic.as_str(), topic.partitions.clone()),
+        (
+            SOURCE,
+            a.owned.active["0"].iter().copied().collect::<Vec<_>>()
+        )
+    );
+    let known = StreamsGroupHeartbeatRequest {
+        endpoint_information_epoch: 2,
+        ..b.request()
+    };
+    assert_eq!(
+        send(&mut h, known).response.partitions_by_user_endpoint,
+        None
+    );
 }
 
 #[test]
@@ -407,9 +620,18 @@ fn tasks_that_do_not_exist_cannot_be_owned() {
     heartbeat_once(&mut h, &mut a);
     a.owned.active = tasks(&[4]);
     let text = "Task 4 for subtopology 0 is invalid. Number of tasks for this subtopology: 4";
-    assert_eq!(error(&send(&mut h, a.request()).response), (ErrorCode::InvalidRequest, text));
+    assert_eq!(
+        error(&send(&mut h, a.request()).response),
+        (ErrorCode::InvalidRequest, text)
+    );
     a.owned.active = BTreeMap::from([("1".to_owned(), BTreeSet::from([0]))]);
-    assert_eq!(error(&send(&mut h, a.request()).response), (ErrorCode::InvalidRequest, "Subtopology 1 does not exist in the topology."));
+    assert_eq!(
+        error(&send(&mut h, a.request()).response),
+        (
+            ErrorCode::InvalidRequest,
+            "Subtopology 1 does not exist in the topology."
+        )
+    );
 }
 
 #[test]
@@ -419,40 +641,106 @@ fn a_full_group_takes_no_new_member() {
     let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
     heartbeat_once(&mut h, &mut a);
     let text = "The streams group has reached its maximum capacity of 1 members.";
-    assert_eq!(error(&heartbeat_once(&mut h, &mut b)), (ErrorCode::GroupMaxSizeReached, text));
-    assert_eq!(heartbeat_once(&mut h, &mut Client::new("a", "p")).error_code, 0, "a member may join again");
+    assert_eq!(
+        error(&heartbeat_once(&mut h, &mut b)),
+        (ErrorCode::GroupMaxSizeReached, text)
+    );
+    assert_eq!(
+        heartbeat_once(&mut h, &mut Client::new("a", "p")).error_code,
+        0,
+        "a member may join again"
+    );
 }
 
 #[test]
 fn invalid_heartbeats_are_rejected() {
     let joining = || Client::new("a", "p").request();
-    let living = || Client { epoch: 3, ..Client::new("a", "p") }.request();
-    let text = |request: StreamsGroupHeartbeatRequest| match validate_streams_group_heartbeat(&request) {
-        Ok(()) => String::new(),
-        Err(error) => format!("{}: {}", error.code.name(), error.message.unwrap_or_default()),
+    let living = || {
+        Client {
+            epoch: 3,
+            ..Client::new("a", "p")
+        }
+        .request()
     };
+    let text =
+        |request: StreamsGroupHeartbeatRequest| match validate_streams_group_heartbeat(&request) {
+            Ok(()) => String::new(),
+            Err(error) => format!(
+                "{}: {}",
+                error.code.name(),
+                error.message.unwrap_or_default()
+            ),
+        };
     assert_eq!(text(joining()), "");
     assert_eq!(text(living()), "");
     type Change = fn(&mut StreamsGroupHeartbeatRequest);
     let refused: &[(bool, Change, &str)] = &[
-        (true, |r| r.instance_id = Some(String::new()), "InstanceId can't be empty."),
         (
             true,
-            |r| r.topology.iter_mut().for_each(|topology| topology.subtopologies[0].source_topic_regex = vec!["a.*".to_owned()]),
+            |r| r.instance_id = Some(String::new()),
+            "InstanceId can't be empty.",
+        ),
+        (
+            true,
+            |r| {
+                r.topology.iter_mut().for_each(|topology| {
+                    topology.subtopologies[0].source_topic_regex = vec!["a.*".to_owned()]
+                })
+            },
             "Regular expressions for source topics are not supported yet.",
         ),
-        (true, |r| r.member_id = " ".to_owned(), "MemberId can't be empty."),
+        (
+            true,
+            |r| r.member_id = " ".to_owned(),
+            "MemberId can't be empty.",
+        ),
         (true, |r| r.group_id.clear(), "GroupId can't be empty."),
-        (true, |r| r.rack_id = Some(String::new()), "RackId can't be empty."),
-        (true, |r| r.rebalance_timeout_ms = -1, "RebalanceTimeoutMs must be provided in first request."),
-        (true, |r| r.active_tasks = Some(vec![TaskIds::default()]), "ActiveTasks must be empty when (re-)joining."),
-        (true, |r| r.standby_tasks = None, "StandbyTasks must be empty when (re-)joining."),
-        (true, |r| r.warmup_tasks = None, "WarmupTasks must be empty when (re-)joining."),
-        (true, |r| r.topology = None, "Topology must be non-null when (re-)joining."),
+        (
+            true,
+            |r| r.rack_id = Some(String::new()),
+            "RackId can't be empty.",
+        ),
+        (
+            true,
+            |r| r.rebalance_timeout_ms = -1,
+            "RebalanceTimeoutMs must be provided in first request.",
+        ),
+        (
+            true,
+            |r| r.active_tasks = Some(vec![TaskIds::default()]),
+            "ActiveTasks must be empty when (re-)joining.",
+        ),
+        (
+            true,
+            |r| r.standby_tasks = None,
+            "StandbyTasks must be empty when (re-)joining.",
+        ),
+        (
+            true,
+            |r| r.warmup_tasks = None,
+            "WarmupTasks must be empty when (re-)joining.",
+        ),
+        (
+            true,
+            |r| r.topology = None,
+            "Topology must be non-null when (re-)joining.",
+        ),
         (false, |r| r.member_epoch = -2, "InstanceId can't be null."),
-        (false, |r| r.member_epoch = -3, "MemberEpoch is -3, but must be greater than or equal to -2."),
-        (false, |r| r.active_tasks = None, "If one task-type is non-null, all must be non-null."),
-        (false, |r| r.topology = Some(Topology::default()), "Topology can only be provided when (re-)joining."),
+        (
+            false,
+            |r| r.member_epoch = -3,
+            "MemberEpoch is -3, but must be greater than or equal to -2.",
+        ),
+        (
+            false,
+            |r| r.active_tasks = None,
+            "If one task-type is non-null, all must be non-null.",
+        ),
+        (
+            false,
+            |r| r.topology = Some(Topology::default()),
+            "Topology can only be provided when (re-)joining.",
+        ),
     ];
     for (is_joining, change, expected) in refused {
         let mut request = if *is_joining { joining() } else { living() };
@@ -460,9 +748,16 @@ fn invalid_heartbeats_are_rejected() {
         assert_eq!(text(request), format!("INVALID_REQUEST: {expected}"));
     }
     let mut counted = joining();
-    counted.topology.iter_mut().for_each(|topology| topology.subtopologies[0].state_changelog_topics[0].partitions = 2);
-    let expected = "Changelog topic app-store-changelog must have an undefined partition count, but it is set to 2.";
-    assert_eq!(text(counted), format!("STREAMS_INVALID_TOPOLOGY: {expected}"));
+    counted
+        .topology
+        .iter_mut()
+        .for_each(|topology| topology.subtopologies[0].state_changelog_topics[0].partitions = 2);
+    let expected = "Changelog topic app-store-changelog must have an undefined partition count, \
+                    but it is set to 2.";
+    assert_eq!(
+        text(counted),
+        format!("STREAMS_INVALID_TOPOLOGY: {expected}")
+    );
 }
 
 #[test]
@@ -470,7 +765,18 @@ fn only_empty_groups_change_their_type() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
     assert_eq!(
-        error(&send(&mut h, StreamsGroupHeartbeatRequest { member_epoch: 1, topology: None, ..a.request() }).response).1,
+        error(
+            &send(
+                &mut h,
+                StreamsGroupHeartbeatRequest {
+                    member_epoch: 1,
+                    topology: None,
+                    ..a.request()
+                }
+            )
+            .response
+        )
+        .1,
         "Streams group g not found."
     );
     // The offsets of a simple consumer create an empty classic group.
@@ -478,14 +784,29 @@ fn only_empty_groups_change_their_type() {
     assert!(matches!(h.shard.group("g"), Some(Group::Classic(_))));
     heartbeat_once(&mut h, &mut a);
     assert!(matches!(h.shard.group("g"), Some(Group::Streams(_))));
-    assert_eq!(h.shard.offsets().get("g", SOURCE, 0).map(|offset| offset.committed_offset), Some(5));
+    assert_eq!(
+        h.shard
+            .offsets()
+            .get("g", SOURCE, 0)
+            .map(|offset| offset.committed_offset),
+        Some(5)
+    );
 
     let mut h = harness(0);
     let waiter = h.send_join(h.join_request(""));
     let _ = h.answers.remove(&waiter);
-    h.send_join(ottla_wire::protocol::messages::JoinGroupRequest { group_instance_id: Some("i".to_owned()), ..h.join_request("") });
+    h.send_join(ottla_wire::protocol::messages::JoinGroupRequest {
+        group_instance_id: Some("i".to_owned()),
+        ..h.join_request("")
+    });
     let refused = heartbeat_once(&mut h, &mut Client::new("a", "p"));
-    assert_eq!(error(&refused), (ErrorCode::GroupIdNotFound, "Group g is not a streams group."));
+    assert_eq!(
+        error(&refused),
+        (
+            ErrorCode::GroupIdNotFound,
+            "Group g is not a streams group."
+        )
+    );
 }
 
 fn commit(h: &mut Harness, member_id: &str, epoch: i32, partition: i32) -> Result<(), ErrorCode> {
@@ -513,12 +834,21 @@ fn commits_are_validated_by_task_assignment_epoch() {
     assert_eq!(commit(&mut h, "b", 2, 2), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(commit(&mut h, "c", 3, 0), Err(ErrorCode::UnknownMemberId));
     h.api_version = 8;
-    assert_eq!(commit(&mut h, "a", 3, 0), Err(ErrorCode::UnsupportedVersion));
+    assert_eq!(
+        commit(&mut h, "a", 3, 0),
+        Err(ErrorCode::UnsupportedVersion)
+    );
     let group = group(&h.shard);
     assert_eq!(group.validate_offset_fetch(None, -1), Ok(()));
     assert_eq!(group.validate_offset_fetch(Some("a"), 3), Ok(()));
-    assert_eq!(group.validate_offset_fetch(Some("a"), 2), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(group.validate_offset_fetch(Some("c"), 3), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(
+        group.validate_offset_fetch(Some("a"), 2),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        group.validate_offset_fetch(Some("c"), 3),
+        Err(ErrorCode::UnknownMemberId)
+    );
     assert!(group.is_subscribed_to(SOURCE) && !group.is_subscribed_to(CHANGELOG));
 }
 
@@ -526,28 +856,76 @@ fn commits_are_validated_by_task_assignment_epoch() {
 fn group_can_be_described_and_deleted_when_empty() {
     let mut h = harness(0);
     let mut a = Client::new("a", "p");
-    let tags = Some(vec![KeyValue { key: "zone".to_owned(), value: "z".to_owned(), ..Default::default() }]);
-    let joined = send(&mut h, StreamsGroupHeartbeatRequest { client_tags: tags, ..a.request() }).response;
+    let tags = Some(vec![KeyValue {
+        key: "zone".to_owned(),
+        value: "z".to_owned(),
+        ..Default::default()
+    }]);
+    let joined = send(
+        &mut h,
+        StreamsGroupHeartbeatRequest {
+            client_tags: tags,
+            ..a.request()
+        },
+    )
+    .response;
     a.follow(&joined);
     // As in Kafka, a new group is not configured before its next heartbeat.
     heartbeat_once(&mut h, &mut a);
     commit(&mut h, "a", a.epoch, 0).expect("a member");
     let described = h.shard.describe_streams_group("g");
-    assert_eq!((described.group_state.as_str(), described.group_epoch, described.assignment_epoch), ("Stable", 2, 2));
+    assert_eq!(
+        (
+            described.group_state.as_str(),
+            described.group_epoch,
+            described.assignment_epoch
+        ),
+        ("Stable", 2, 2)
+    );
     let topology = described.topology.expect("a topology");
     let subtopology = &topology.subtopologies.expect("configured")[0];
-    assert_eq!((subtopology.source_topics.clone(), subtopology.state_changelog_topics[0].partitions), (vec![SOURCE.to_owned()], TASKS));
-    let member = &described.members[0];
-    assert_eq!((member.member_id.as_str(), member.process_id.as_str(), member.client_tags[0].key.as_str()), ("a", "p", "zone"));
     assert_eq!(
-        (member.assignment.active_tasks[0].partitions.as_slice(), &member.assignment),
+        (
+            subtopology.source_topics.clone(),
+            subtopology.state_changelog_topics[0].partitions
+        ),
+        (vec![SOURCE.to_owned()], TASKS)
+    );
+    let member = &described.members[0];
+    assert_eq!(
+        (
+            member.member_id.as_str(),
+            member.process_id.as_str(),
+            member.client_tags[0].key.as_str()
+        ),
+        ("a", "p", "zone")
+    );
+    assert_eq!(
+        (
+            member.assignment.active_tasks[0].partitions.as_slice(),
+            &member.assignment
+        ),
         ([0, 1, 2, 3].as_slice(), &member.target_assignment)
     );
     let unknown = h.shard.describe_streams_group("x");
-    assert_eq!((unknown.error_code, unknown.error_message.as_deref()), (ErrorCode::GroupIdNotFound.code(), Some("Group x not found.")));
+    assert_eq!(
+        (unknown.error_code, unknown.error_message.as_deref()),
+        (
+            ErrorCode::GroupIdNotFound.code(),
+            Some("Group x not found.")
+        )
+    );
     let listed = h.shard.list_groups(&[], &["streams".to_owned()]);
-    let shown: Vec<_> =
-        listed.iter().map(|group| (group.group_type.as_str(), group.protocol_type.as_str(), group.group_state.as_str())).collect();
+    let shown: Vec<_> = listed
+        .iter()
+        .map(|group| {
+            (
+                group.group_type.as_str(),
+                group.protocol_type.as_str(),
+                group.group_state.as_str(),
+            )
+        })
+        .collect();
     assert_eq!(shown, [("streams", "streams", "Stable")]);
 
     let delete = |h: &mut Harness| {
@@ -556,7 +934,15 @@ fn group_can_be_described_and_deleted_when_empty() {
         ErrorCode::from_code(results[0].error_code)
     };
     assert_eq!(delete(&mut h), ErrorCode::NonEmptyGroup);
-    send(&mut h, StreamsGroupHeartbeatRequest { member_epoch: -1, topology: None, process_id: None, ..a.request() });
+    send(
+        &mut h,
+        StreamsGroupHeartbeatRequest {
+            member_epoch: -1,
+            topology: None,
+            process_id: None,
+            ..a.request()
+        },
+    );
     assert_eq!(delete(&mut h), ErrorCode::None);
     assert!(h.shard.group("g").is_none() && !h.shard.offsets().has_any("g"));
     assert!(h.restarted().shard.group("g").is_none());
@@ -569,27 +955,49 @@ fn replay_restores_the_group() {
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut a);
-    let types: Vec<i16> = h.log.iter().map(|(key, _)| i16::from_be_bytes([key[0], key[1]])).collect();
+    let types: Vec<i16> = h
+        .log
+        .iter()
+        .map(|(key, _)| i16::from_be_bytes([key[0], key[1]]))
+        .collect();
     // Member a's join writes these records: member, topology, group, target, target epoch, current
     // assignment. Then come the records for b's join and for a's task revocation.
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
     let again = h.restarted();
-    assert_eq!(without_soft_state(group(&again.shard)), without_soft_state(group(&h.shard)));
+    assert_eq!(
+        without_soft_state(group(&again.shard)),
+        without_soft_state(group(&h.shard))
+    );
     // A compacted log may have records in any order, and tombstones for unknown keys.
-    let mut shard = GroupShard::new(GroupCoordinatorConfig::default(), Arc::default(), ottla_wire::common::random::Random::new(1));
+    let mut shard = GroupShard::new(
+        GroupCoordinatorConfig::default(),
+        Arc::default(),
+        ottla_wire::common::random::Random::new(1),
+    );
     let mut latest = BTreeMap::new();
     for (key, value) in &h.log {
         latest.insert(key.clone(), value.clone());
     }
     for (key, value) in latest.into_iter().rev() {
-        let record = GroupRecord::decode(key, value).expect("readable").expect("known");
+        let record = GroupRecord::decode(key, value)
+            .expect("readable")
+            .expect("known");
         shard.replay_record(0, None, record);
     }
-    assert_eq!(without_soft_state(group(&shard)), without_soft_state(group(&h.shard)));
-    for record in records::remove_group(&StreamsGroup::new("nowhere")).into_iter().chain(records::remove_member("g", "nobody")) {
+    assert_eq!(
+        without_soft_state(group(&shard)),
+        without_soft_state(group(&h.shard))
+    );
+    for record in records::remove_group(&StreamsGroup::new("nowhere"))
+        .into_iter()
+        .chain(records::remove_member("g", "nobody"))
+    {
         shard.replay_record(0, None, record);
     }
-    assert_eq!(without_soft_state(group(&shard)), without_soft_state(group(&h.shard)));
+    assert_eq!(
+        without_soft_state(group(&shard)),
+        without_soft_state(group(&h.shard))
+    );
 }
 
 /// Returns a copy of the group with only its persisted state.

@@ -3,7 +3,10 @@
 use super::*;
 
 fn static_client(id: &str) -> Client {
-    Client { instance: Some("i".to_owned()), ..Client::new(id, "p") }
+    Client {
+        instance: Some("i".to_owned()),
+        ..Client::new(id, "p")
+    }
 }
 
 /// Returns a stable group of the static member a and the dynamic member b.
@@ -21,33 +24,70 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
     h.shard.config.streams_max_size = 2;
     assert_eq!(heartbeat_once(&mut h, &mut b).active_tasks, None);
     let mut next = static_client("next");
-    let endpoint = Some(Endpoint { host: "elsewhere".to_owned(), port: 7, ..Default::default() });
-    next.follow(&send(&mut h, StreamsGroupHeartbeatRequest { user_endpoint: endpoint, ..next.request() }).response);
-    assert_eq!((next.epoch, &next.owned, group(&h.shard).group_epoch), (a.epoch, &a.owned, a.epoch));
-    assert_eq!(group(&h.shard).members().keys().collect::<Vec<_>>(), ["b", "next"]);
+    let endpoint = Some(Endpoint {
+        host: "elsewhere".to_owned(),
+        port: 7,
+        ..Default::default()
+    });
+    next.follow(
+        &send(
+            &mut h,
+            StreamsGroupHeartbeatRequest {
+                user_endpoint: endpoint,
+                ..next.request()
+            },
+        )
+        .response,
+    );
+    assert_eq!(
+        (next.epoch, &next.owned, group(&h.shard).group_epoch),
+        (a.epoch, &a.owned, a.epoch)
+    );
+    assert_eq!(
+        group(&h.shard).members().keys().collect::<Vec<_>>(),
+        ["b", "next"]
+    );
     assert_eq!(group(&h.shard).target("next"), a.owned);
-    let fenced = (ErrorCode::FencedInstanceId, "Static member a with instance id i was fenced by member next.");
+    let fenced = (
+        ErrorCode::FencedInstanceId,
+        "Static member a with instance id i was fenced by member next.",
+    );
     assert_eq!(error(&send(&mut h, a.request()).response), fenced);
     assert_eq!(error(&send(&mut h, a.leaving(-1)).response), fenced);
-    assert_eq!(commit(&mut h, "a", a.epoch, 0), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(
+        commit(&mut h, "a", a.epoch, 0),
+        Err(ErrorCode::UnknownMemberId)
+    );
 }
 
 #[test]
 fn a_static_member_in_another_process_causes_a_rebalance() {
     let (mut h, [a, _]) = two_member_group();
     send(&mut h, a.leaving(-2));
-    let mut next = Client { process: "r".to_owned(), ..static_client("next") };
+    let mut next = Client {
+        process: "r".to_owned(),
+        ..static_client("next")
+    };
     heartbeat_once(&mut h, &mut next);
     assert_eq!((next.epoch, next.owned), (a.epoch + 1, a.owned));
-    assert_eq!(group(&h.shard).target_assignment.keys().collect::<Vec<_>>(), ["b", "next"]);
+    assert_eq!(
+        group(&h.shard).target_assignment.keys().collect::<Vec<_>>(),
+        ["b", "next"]
+    );
 }
 
 #[test]
 fn static_join_cannot_reuse_a_live_instance_or_member_id() {
     let (mut h, [a, _]) = two_member_group();
-    assert_eq!(error(&heartbeat_once(&mut h, &mut static_client("twin"))).0, ErrorCode::UnreleasedInstanceId);
+    assert_eq!(
+        error(&heartbeat_once(&mut h, &mut static_client("twin"))).0,
+        ErrorCode::UnreleasedInstanceId
+    );
     send(&mut h, a.leaving(-2));
-    assert_eq!(error(&heartbeat_once(&mut h, &mut static_client("b"))).0, ErrorCode::InvalidRequest);
+    assert_eq!(
+        error(&heartbeat_once(&mut h, &mut static_client("b"))).0,
+        ErrorCode::InvalidRequest
+    );
 }
 
 #[test]
@@ -60,5 +100,8 @@ fn a_static_member_that_stays_away_loses_its_tasks_with_its_session() {
     h.advance(1);
     heartbeat_once(&mut h, &mut b);
     assert_eq!(b.owned.active, tasks(&[0, 1, 2, 3]));
-    assert_eq!(error(&send(&mut h, a.request()).response), (ErrorCode::UnknownMemberId, "Instance id i is unknown."));
+    assert_eq!(
+        error(&send(&mut h, a.request()).response),
+        (ErrorCode::UnknownMemberId, "Instance id i is unknown.")
+    );
 }

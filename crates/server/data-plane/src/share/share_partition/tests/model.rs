@@ -49,11 +49,18 @@ struct Simulation {
 }
 
 fn key() -> SharePartitionKey {
-    SharePartitionKey { group_id: "g".to_owned(), topic_id: Uuid::from_u128(1), partition: 0 }
+    SharePartitionKey {
+        group_id: "g".to_owned(),
+        topic_id: Uuid::from_u128(1),
+        partition: 0,
+    }
 }
 
 fn new_shard() -> ShareShard {
-    ShareShard::new(ShareCoordinatorConfig { update_records_per_snapshot: 4, cold_partition_snapshot_interval_ms: 300_000 })
+    ShareShard::new(ShareCoordinatorConfig {
+        update_records_per_snapshot: 4,
+        cold_partition_snapshot_interval_ms: 300_000,
+    })
 }
 
 impl Simulation {
@@ -88,14 +95,20 @@ impl Simulation {
             rejected: BTreeSet::new(),
             dead_letters: BTreeSet::new(),
         };
-        let effects = world.shard.initialize_and_fence(world.now(), key(), 0, 0, true).expect("initialized");
+        let effects = world
+            .shard
+            .initialize_and_fence(world.now(), key(), 0, 0, true)
+            .expect("initialized");
         world.append(effects);
         world.load();
         world
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: self.now_ms as i64, monotonic_ms: self.now_ms }
+        Now {
+            wall_ms: self.now_ms as i64,
+            monotonic_ms: self.now_ms,
+        }
     }
 
     fn append(&mut self, effects: Effects) {
@@ -103,15 +116,24 @@ impl Simulation {
             let (key, value) = ShareShard::encode(&record).expect("encoded");
             let offset = self.shard_log.len() as i64;
             self.shard_log.push((key.clone(), value.clone()));
-            self.shard.load(LogEntry::Record { offset, producer_id: None, key, value });
+            self.shard.load(LogEntry::Record {
+                offset,
+                producer_id: None,
+                key,
+                value,
+            });
         }
     }
 
     /// Reloads the persisted state, simulating a leader change.
     fn load(&mut self) {
-        let (read, effects) = self.shard.read_state(self.now(), key(), self.leader_epoch, true).expect("read");
+        let (read, effects) = self
+            .shard
+            .read_state(self.now(), key(), self.leader_epoch, true)
+            .expect("read");
         self.append(effects);
-        self.partition = SharePartition::new(self.leader_epoch, read.start_offset, &read).expect("a valid state");
+        self.partition = SharePartition::new(self.leader_epoch, read.start_offset, &read)
+            .expect("a valid state");
     }
 
     fn produce(&mut self) {
@@ -123,7 +145,11 @@ impl Simulation {
             }
             let last_offset = next + self.random.below(8) as i64;
             let aborted = self.random.below(12) == 0;
-            self.log.push(LogBatch { base_offset: next, last_offset, aborted });
+            self.log.push(LogBatch {
+                base_offset: next,
+                last_offset,
+                aborted,
+            });
             next = last_offset + 1;
         }
     }
@@ -135,28 +161,59 @@ impl Simulation {
         }
         let mut fetch_offset = self.partition.next_fetch_offset();
         if fetch_offset < self.log_start_offset {
-            self.partition.advance_log_start_offset(&self.settings, self.log_start_offset);
+            self.partition
+                .advance_log_start_offset(&self.settings, self.log_start_offset);
             fetch_offset = self.partition.next_fetch_offset();
         }
         let max_records = 1 + self.random.below(30) as i64;
         let bound = self.partition.acquire_bound(fetch_offset, max_records);
-        let mut batches: Vec<LogBatch> =
-            self.log.iter().copied().filter(|batch| batch.last_offset >= fetch_offset && batch.base_offset < bound).collect();
+        let mut batches: Vec<LogBatch> = self
+            .log
+            .iter()
+            .copied()
+            .filter(|batch| batch.last_offset >= fetch_offset && batch.base_offset < bound)
+            .collect();
         batches.truncate(1 + self.random.below(5) as usize);
-        let mode = if self.random.below(2) == 0 { AcquireMode::BatchOptimized } else { AcquireMode::RecordLimit };
+        let mode = if self.random.below(2) == 0 {
+            AcquireMode::BatchOptimized
+        } else {
+            AcquireMode::RecordLimit
+        };
         let member_id = member(name);
         let batch_size = 1 + self.random.below(20) as i64;
-        let params = AcquireParams { member_id: &member_id, mode, batch_size, max_records, fetch_offset };
-        let acquired = self.partition.acquire(self.now_ms, &self.settings, &params, &batches);
-        let total: i64 = acquired.iter().map(|it| it.last_offset - it.first_offset + 1).sum();
-        assert!(mode == AcquireMode::BatchOptimized || total <= max_records, "seed {}: {total} of {max_records}", self.seed);
-        assert!(acquired.windows(2).all(|pair| pair[0].last_offset < pair[1].first_offset), "seed {}", self.seed);
+        let params = AcquireParams {
+            member_id: &member_id,
+            mode,
+            batch_size,
+            max_records,
+            fetch_offset,
+        };
+        let acquired = self
+            .partition
+            .acquire(self.now_ms, &self.settings, &params, &batches);
+        let total: i64 = acquired
+            .iter()
+            .map(|it| it.last_offset - it.first_offset + 1)
+            .sum();
+        assert!(
+            mode == AcquireMode::BatchOptimized || total <= max_records,
+            "seed {}: {total} of {max_records}",
+            self.seed
+        );
+        assert!(
+            acquired
+                .windows(2)
+                .all(|pair| pair[0].last_offset < pair[1].first_offset),
+            "seed {}",
+            self.seed
+        );
         for it in acquired {
             self.delivery_count_is_bounded(it);
             for offset in it.first_offset..=it.last_offset {
                 self.accepted_records_are_never_delivered_again(offset);
                 self.assert_not_acquired(offset, name);
-                self.held.insert(offset, (name, self.now_ms + self.settings.lock_duration_ms));
+                self.held
+                    .insert(offset, (name, self.now_ms + self.settings.lock_duration_ms));
                 self.delivered.insert(offset);
             }
         }
@@ -164,32 +221,59 @@ impl Simulation {
 
     fn acknowledge(&mut self) {
         let at = self.random.below(self.held.len().max(1) as u64) as usize;
-        let Some((&first, &(name, _))) = self.held.iter().nth(at) else { return };
+        let Some((&first, &(name, _))) = self.held.iter().nth(at) else {
+            return;
+        };
         let mut last = first;
-        while self.random.below(6) != 0 && self.held.get(&(last + 1)).is_some_and(|(holder, _)| *holder == name) {
+        while self.random.below(6) != 0
+            && self
+                .held
+                .get(&(last + 1))
+                .is_some_and(|(holder, _)| *holder == name)
+        {
             last += 1;
         }
-        let kind = |random: &mut Random| [ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT, GAP, RENEW][random.below(7) as usize];
+        let kind = |random: &mut Random| {
+            [ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT, GAP, RENEW][random.below(7) as usize]
+        };
         let types: Vec<i8> = match self.random.below(2) {
             0 => vec![kind(&mut self.random)],
             _ => (first..=last).map(|_| kind(&mut self.random)).collect(),
         };
-        let type_of = |offset: i64| if types.len() == 1 { types[0] } else { types[(offset - first) as usize] };
-        let batch = AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types.clone() };
-        let Ok(change) = self.partition.acknowledge(self.now_ms, &self.settings, name, &[batch]) else { return };
+        let type_of = |offset: i64| {
+            if types.len() == 1 {
+                types[0]
+            } else {
+                types[(offset - first) as usize]
+            }
+        };
+        let batch = AcknowledgementBatch {
+            first_offset: first,
+            last_offset: last,
+            acknowledge_types: types.clone(),
+        };
+        let Ok(change) = self
+            .partition
+            .acknowledge(self.now_ms, &self.settings, name, &[batch])
+        else {
+            return;
+        };
         for offset in first..=last {
             if type_of(offset) == RENEW {
-                self.held.insert(offset, (name, self.now_ms + self.settings.lock_duration_ms));
+                self.held
+                    .insert(offset, (name, self.now_ms + self.settings.lock_duration_ms));
             } else {
                 self.held.remove(&offset);
             }
         }
         if let Some(change) = change {
             let start_offset = self.partition.start_offset();
-            let accepted = (first..=last).filter(|&offset| type_of(offset) == ACCEPT && offset >= start_offset);
+            let accepted = (first..=last)
+                .filter(|&offset| type_of(offset) == ACCEPT && offset >= start_offset);
             self.accepting.insert(change.transition, accepted.collect());
             if self.settings.has_dead_letter_queue {
-                let rejected = (first..=last).filter(|&offset| type_of(offset) == REJECT && offset >= start_offset);
+                let rejected = (first..=last)
+                    .filter(|&offset| type_of(offset) == REJECT && offset >= start_offset);
                 self.rejecting.insert(change.transition, rejected.collect());
             }
             self.writes.push(change);
@@ -208,7 +292,8 @@ impl Simulation {
         self.now_ms += self.random.below(60);
         let states = self.partition.expire_locks(self.now_ms, &self.settings);
         let now_ms = self.now_ms;
-        self.held.retain(|_, (_, expires_at_ms)| *expires_at_ms > now_ms);
+        self.held
+            .retain(|_, (_, expires_at_ms)| *expires_at_ms > now_ms);
         if !states.is_empty() && self.random.below(4) != 0 {
             self.write(states);
         }
@@ -216,7 +301,10 @@ impl Simulation {
 
     fn write(&mut self, states: Vec<StateBatch>) {
         let write = self.partition.write_state(states);
-        let effects = self.shard.write_state(self.now(), key(), write, true).expect("written");
+        let effects = self
+            .shard
+            .write_state(self.now(), key(), write, true)
+            .expect("written");
         self.append(effects);
     }
 
@@ -229,24 +317,43 @@ impl Simulation {
         let changes: Vec<StateChange> = self.writes.drain(..together).collect();
         let outcome = self.random.below(10);
         if outcome != 0 {
-            self.write(changes.iter().flat_map(|change| change.state_batches.iter().copied()).collect());
+            self.write(
+                changes
+                    .iter()
+                    .flat_map(|change| change.state_batches.iter().copied())
+                    .collect(),
+            );
         }
         let persisted = outcome > 1;
         for change in changes {
-            let accepted = self.accepting.remove(&change.transition).unwrap_or_default();
+            let accepted = self
+                .accepting
+                .remove(&change.transition)
+                .unwrap_or_default();
             if persisted {
                 self.accepted.extend(accepted);
-                self.rejected.extend(self.rejecting.remove(&change.transition).unwrap_or_default());
+                self.rejected.extend(
+                    self.rejecting
+                        .remove(&change.transition)
+                        .unwrap_or_default(),
+                );
             }
-            self.partition.complete(self.now_ms, &self.settings, change.transition, persisted);
+            self.partition
+                .complete(self.now_ms, &self.settings, change.transition, persisted);
         }
     }
 
     /// Writes some dead letters, randomly losing the produce response or the state write.
     fn write_dead_letters(&mut self) {
-        let records = self.partition.dead_records(&self.settings, 1 + self.random.below(8) as usize);
+        let records = self
+            .partition
+            .dead_records(&self.settings, 1 + self.random.below(8) as usize);
         for record in &records {
-            assert!(self.settings.has_dead_letter_queue && !self.accepted.contains(&record.offset), "seed {}: {record:?}", self.seed);
+            assert!(
+                self.settings.has_dead_letter_queue && !self.accepted.contains(&record.offset),
+                "seed {}: {record:?}",
+                self.seed
+            );
             self.dead_letters.insert(record.offset);
         }
         if !records.is_empty() && self.random.below(5) != 0 {
@@ -266,7 +373,12 @@ impl Simulation {
         if self.random.below(2) == 0 {
             self.shard = new_shard();
             for (offset, (key, value)) in self.shard_log.iter().enumerate() {
-                self.shard.load(LogEntry::Record { offset: offset as i64, producer_id: None, key: key.clone(), value: value.clone() });
+                self.shard.load(LogEntry::Record {
+                    offset: offset as i64,
+                    producer_id: None,
+                    key: key.clone(),
+                    value: value.clone(),
+                });
             }
         }
         self.load();
@@ -299,42 +411,86 @@ impl Simulation {
     }
 
     fn rejected_records_get_a_dead_letter(&self) {
-        let lost = self.rejected.range(..self.partition.start_offset()).find(|offset| !self.dead_letters.contains(offset));
+        let lost = self
+            .rejected
+            .range(..self.partition.start_offset())
+            .find(|offset| !self.dead_letters.contains(offset));
         assert_eq!(lost, None, "seed {}", self.seed);
     }
 
     fn accepted_records_are_never_delivered_again(&self, offset: i64) {
-        assert!(!self.accepted.contains(&offset), "seed {}: {offset} was accepted", self.seed);
-        assert!(!self.rejected.contains(&offset), "seed {}: {offset} was rejected", self.seed);
+        assert!(
+            !self.accepted.contains(&offset),
+            "seed {}: {offset} was accepted",
+            self.seed
+        );
+        assert!(
+            !self.rejected.contains(&offset),
+            "seed {}: {offset} was rejected",
+            self.seed
+        );
     }
 
     fn assert_not_acquired(&self, offset: i64, name: &str) {
         // A locked record must not be redelivered, even to its holder, which would count it twice.
-        let holder = self.held.get(&offset).filter(|(_, expires_at_ms)| *expires_at_ms > self.now_ms);
-        assert!(holder.is_none(), "seed {}: {offset} for {name} is {holder:?}'s", self.seed);
+        let holder = self
+            .held
+            .get(&offset)
+            .filter(|(_, expires_at_ms)| *expires_at_ms > self.now_ms);
+        assert!(
+            holder.is_none(),
+            "seed {}: {offset} for {name} is {holder:?}'s",
+            self.seed
+        );
     }
 
     fn delivery_count_is_bounded(&self, it: AcquiredRange) {
-        assert!((1..=self.settings.max_delivery_count).contains(&it.delivery_count), "seed {}: {it:?}", self.seed);
+        assert!(
+            (1..=self.settings.max_delivery_count).contains(&it.delivery_count),
+            "seed {}: {it:?}",
+            self.seed
+        );
     }
 
     fn start_offset_never_goes_back(&mut self) {
         let now = self.partition.start_offset();
-        assert!(now >= self.highest_start_offset, "seed {}: {now} after {}", self.seed, self.highest_start_offset);
+        assert!(
+            now >= self.highest_start_offset,
+            "seed {}: {now} after {}",
+            self.seed,
+            self.highest_start_offset
+        );
         self.highest_start_offset = now;
         let persisted = self.shard.state(&key()).expect("a state").start_offset;
-        assert!(persisted >= self.highest_persisted_start_offset, "seed {}: {persisted} persisted", self.seed);
+        assert!(
+            persisted >= self.highest_persisted_start_offset,
+            "seed {}: {persisted} persisted",
+            self.seed
+        );
         self.highest_persisted_start_offset = persisted;
     }
 
     /// Every record of the log between the start offset and the end offset has a state.
     fn no_record_is_lost(&self) {
-        let covered: BTreeSet<i64> = self.partition.in_flight.runs().flat_map(|(first, run)| first..=run.last_offset).collect();
-        let last = if self.partition.in_flight.is_empty() { self.partition.start_offset() - 1 } else { self.partition.end_offset() };
+        let covered: BTreeSet<i64> = self
+            .partition
+            .in_flight
+            .runs()
+            .flat_map(|(first, run)| first..=run.last_offset)
+            .collect();
+        let last = if self.partition.in_flight.is_empty() {
+            self.partition.start_offset() - 1
+        } else {
+            self.partition.end_offset()
+        };
         let start = self.partition.start_offset().max(self.log_start_offset);
         for batch in &self.log {
             for offset in batch.base_offset.max(start)..=batch.last_offset.min(last) {
-                assert!(covered.contains(&offset), "seed {}: nobody knows of {offset}", self.seed);
+                assert!(
+                    covered.contains(&offset),
+                    "seed {}: nobody knows of {offset}",
+                    self.seed
+                );
             }
         }
     }
@@ -355,18 +511,38 @@ impl Simulation {
             self.write_dead_letters();
             self.fetch();
             while let Some((first, (name, _))) = self.held.pop_first() {
-                let batch = AcknowledgementBatch { first_offset: first, last_offset: first, acknowledge_types: vec![ACCEPT] };
-                if let Ok(Some(change)) = self.partition.acknowledge(self.now_ms, &self.settings, name, &[batch]) {
+                let batch = AcknowledgementBatch {
+                    first_offset: first,
+                    last_offset: first,
+                    acknowledge_types: vec![ACCEPT],
+                };
+                if let Ok(Some(change)) =
+                    self.partition
+                        .acknowledge(self.now_ms, &self.settings, name, &[batch])
+                {
                     self.writes.push(change);
                 }
             }
         }
         self.rejected_records_get_a_dead_letter();
         let end = self.log.last().map_or(0, |batch| batch.last_offset + 1);
-        assert!(self.partition.start_offset() >= end, "seed {}: {} of {end}", self.seed, self.partition.start_offset());
-        for batch in self.log.iter().filter(|batch| !batch.aborted && batch.base_offset >= first_kept) {
+        assert!(
+            self.partition.start_offset() >= end,
+            "seed {}: {} of {end}",
+            self.seed,
+            self.partition.start_offset()
+        );
+        for batch in self
+            .log
+            .iter()
+            .filter(|batch| !batch.aborted && batch.base_offset >= first_kept)
+        {
             for offset in batch.base_offset..=batch.last_offset {
-                assert!(self.delivered.contains(&offset), "seed {}: {offset} was never delivered", self.seed);
+                assert!(
+                    self.delivered.contains(&offset),
+                    "seed {}: {offset} was never delivered",
+                    self.seed
+                );
             }
         }
     }

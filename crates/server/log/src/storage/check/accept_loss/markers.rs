@@ -36,28 +36,61 @@ enum TxnEvidence {
 }
 
 /// Returns the lost markers that consumers need, by offset.
-pub(super) fn infer_lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<BTreeMap<i64, TxnMarker>, StorageError> {
-    let lost: Vec<&Range<i64>> = segments.iter().flat_map(|(_, damage)| damage).map(|damage| &damage.offsets).collect();
+pub(super) fn infer_lost_markers(
+    dir: &Path,
+    segments: &[(Segment, Vec<Damage>)],
+) -> Result<BTreeMap<i64, TxnMarker>, StorageError> {
+    let lost: Vec<&Range<i64>> = segments
+        .iter()
+        .flat_map(|(_, damage)| damage)
+        .map(|damage| &damage.offsets)
+        .collect();
     let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (offset, fact) in collect_evidence(dir, segments)? {
         let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
-            commits.push((after + 1..offset, TxnMarker { producer_id, producer_epoch, commits: true }));
+            commits.push((
+                after + 1..offset,
+                TxnMarker {
+                    producer_id,
+                    producer_epoch,
+                    commits: true,
+                },
+            ));
         };
         match fact {
-            TxnEvidence::Snapshot(others) => open.extract_if(.., |producer_id, _| !others.contains(producer_id)).for_each(commit),
-            TxnEvidence::Begins(producer_id) => open.remove_entry(&producer_id).into_iter().for_each(&mut commit),
-            TxnEvidence::IsOpen(producer_id, producer_epoch) => drop(open.insert(producer_id, (offset, producer_epoch))),
+            TxnEvidence::Snapshot(others) => open
+                .extract_if(.., |producer_id, _| !others.contains(producer_id))
+                .for_each(commit),
+            TxnEvidence::Begins(producer_id) => open
+                .remove_entry(&producer_id)
+                .into_iter()
+                .for_each(&mut commit),
+            TxnEvidence::IsOpen(producer_id, producer_epoch) => {
+                drop(open.insert(producer_id, (offset, producer_epoch)))
+            }
             TxnEvidence::Ends(producer_id) => drop(open.remove(&producer_id)),
             TxnEvidence::Aborts(producer_id) => {
-                if let Some((_, producer_epoch)) = open.remove(&producer_id).filter(|_| lost.iter().any(|it| it.contains(&offset))) {
-                    markers.insert(offset, TxnMarker { producer_id, producer_epoch, commits: false });
+                if let Some((_, producer_epoch)) = open
+                    .remove(&producer_id)
+                    .filter(|_| lost.iter().any(|it| it.contains(&offset)))
+                {
+                    markers.insert(
+                        offset,
+                        TxnMarker {
+                            producer_id,
+                            producer_epoch,
+                            commits: false,
+                        },
+                    );
                 }
             }
         }
     }
     // The commits are sorted by range end, so greedy assignment finds an offset for each.
     for (between, marker) in commits {
-        let mut places = lost.iter().flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
+        let mut places = lost
+            .iter()
+            .flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
         if let Some(offset) = places.find(|offset| !markers.contains_key(offset)) {
             markers.insert(offset, marker);
         }
@@ -66,7 +99,10 @@ pub(super) fn infer_lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]
 }
 
 /// Collects sorted evidence from intact batches, transaction indexes and snapshots.
-fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<Vec<(i64, TxnEvidence)>, StorageError> {
+fn collect_evidence(
+    dir: &Path,
+    segments: &[(Segment, Vec<Damage>)],
+) -> Result<Vec<(i64, TxnEvidence)>, StorageError> {
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
         if listed.had_more_entries(segment.base_offset(), segment.aborted_count()) {
@@ -78,12 +114,21 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {
             let (offset, producer_id) = (header.base_offset, header.producer_id);
-            let fact =
-                if header.is_control() { TxnEvidence::Ends(producer_id) } else { TxnEvidence::IsOpen(producer_id, header.producer_epoch) };
+            let fact = if header.is_control() {
+                TxnEvidence::Ends(producer_id)
+            } else {
+                TxnEvidence::IsOpen(producer_id, header.producer_epoch)
+            };
             facts.extend(header.is_transactional().then_some((offset, fact)));
             // An unindexed abort means that the transaction has no records in this log.
-            let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
-            if is_abort && aborted.binary_search_by_key(&offset, |abort| abort.last_offset).is_err() {
+            let is_abort = control_batch
+                .and_then(end_txn_marker)
+                .is_some_and(|marker| !marker.commit);
+            if is_abort
+                && aborted
+                    .binary_search_by_key(&offset, |abort| abort.last_offset)
+                    .is_err()
+            {
                 facts.push((offset, TxnEvidence::Begins(producer_id)));
             }
             Ok(true)
@@ -96,14 +141,25 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
         ]);
     }
     for path in fs::list(dir)? {
-        let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
+        let Some(offset) = ProducerState::snapshot_offset(&path) else {
+            continue;
+        };
         // Startup also skips a corrupt snapshot.
-        let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?) else { continue };
+        let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?)
+        else {
+            continue;
+        };
         let mut open = BTreeSet::new();
-        for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {
+        for (first_offset, it) in producers
+            .iter()
+            .filter_map(|it| Some((it.current_txn_first_offset?, it)))
+        {
             facts.extend([
                 (first_offset, TxnEvidence::Begins(it.producer_id)),
-                (offset - 1, TxnEvidence::IsOpen(it.producer_id, it.producer_epoch)),
+                (
+                    offset - 1,
+                    TxnEvidence::IsOpen(it.producer_id, it.producer_epoch),
+                ),
             ]);
             open.insert(it.producer_id);
         }

@@ -37,10 +37,29 @@ struct OpenSegment {
 }
 
 impl<'a> ReplicaBatches<'a> {
-    pub(super) fn open(replica: Replica<'a>, compacted_to: i64) -> Result<ReplicaBatches<'a>, StorageError> {
-        let base = |path: PathBuf| path.file_name()?.to_str()?.strip_suffix(LOG_SUFFIX)?.parse().ok();
-        let segments = fs::list(&replica.log.dir)?.into_iter().filter_map(base).collect();
-        let mut batches = ReplicaBatches { replica, compacted_to, segments, open: None, ahead: VecDeque::new(), next_offset: 0 };
+    pub(super) fn open(
+        replica: Replica<'a>,
+        compacted_to: i64,
+    ) -> Result<ReplicaBatches<'a>, StorageError> {
+        let base = |path: PathBuf| {
+            path.file_name()?
+                .to_str()?
+                .strip_suffix(LOG_SUFFIX)?
+                .parse()
+                .ok()
+        };
+        let segments = fs::list(&replica.log.dir)?
+            .into_iter()
+            .filter_map(base)
+            .collect();
+        let mut batches = ReplicaBatches {
+            replica,
+            compacted_to,
+            segments,
+            open: None,
+            ahead: VecDeque::new(),
+            next_offset: 0,
+        };
         batches.find_next()?;
         Ok(batches)
     }
@@ -60,7 +79,9 @@ impl<'a> ReplicaBatches<'a> {
 
     /// Returns the leader epoch of the current batch, or None if the log's epochs are damaged.
     pub(super) fn epoch(&self) -> Option<i32> {
-        self.header().map(|header| header.partition_leader_epoch).filter(|_| !self.log().bad_epochs)
+        self.header()
+            .map(|header| header.partition_leader_epoch)
+            .filter(|_| !self.log().bad_epochs)
     }
 
     /// Returns the current batch's file and position, or the log directory at the log end.
@@ -87,7 +108,8 @@ impl<'a> ReplicaBatches<'a> {
                 }
                 return Ok(());
             };
-            if header.base_offset < self.next_offset || header.base_offset >= self.log().end_offset {
+            if header.base_offset < self.next_offset || header.base_offset >= self.log().end_offset
+            {
                 self.segments.clear();
                 self.ahead.clear();
                 self.open = None;
@@ -104,7 +126,8 @@ impl<'a> ReplicaBatches<'a> {
     /// end of the log.
     fn read_ahead(&mut self) -> Result<bool, StorageError> {
         if let Some(segment) = &mut self.open {
-            let mut headers = HeaderScanner::new(&segment.file, &segment.path, segment.position, segment.size);
+            let mut headers =
+                HeaderScanner::new(&segment.file, &segment.path, segment.position, segment.size);
             // Stop at unreadable bytes. They are past the valid log end and were already reported.
             while self.ahead.len() < READ_AHEAD_HEADERS
                 && let NextHeader::Batch(batch) = headers.next()?
@@ -117,21 +140,32 @@ impl<'a> ReplicaBatches<'a> {
             }
         }
         self.open = None;
-        let Some(base) = self.segments.pop_front() else { return Ok(false) };
+        let Some(base) = self.segments.pop_front() else {
+            return Ok(false);
+        };
         let path = segment_path(&self.log().dir, base, LOG_SUFFIX, "");
         let (file, size) = (fs::open(&path)?, fs::size(&path)?.unwrap_or(0));
-        self.open = Some(OpenSegment { path, file, size, position: 0 });
+        self.open = Some(OpenSegment {
+            path,
+            file,
+            size,
+            position: 0,
+        });
         Ok(true)
     }
 
-    /// Returns the number of records in the current batch, or `None` if it begins after `last_offset`.
+    /// Returns the number of records in the current batch, or `None` if it begins after
+    /// `last_offset`.
     pub(super) fn record_count(&self, last_offset: i64) -> Option<i32> {
-        self.header().filter(|header| header.base_offset <= last_offset).map(|header| header.record_count)
+        self.header()
+            .filter(|header| header.base_offset <= last_offset)
+            .map(|header| header.record_count)
     }
 
     /// Returns whether this replica's own compaction can have removed records at `offset`.
     pub(super) fn may_have_compacted(&self, offset: i64) -> bool {
-        self.header().is_some() && (self.log().log_start_offset..self.compacted_to).contains(&offset)
+        self.header().is_some()
+            && (self.log().log_start_offset..self.compacted_to).contains(&offset)
     }
 
     /// Records that another replica compacted up to `last_offset`. A follower may have fetched that
@@ -151,20 +185,31 @@ impl<'a> ReplicaBatches<'a> {
     }
 
     /// Returns whether the current batches of two replicas match, allowing for compaction.
-    pub(super) fn is_consistent_with(&self, other: &ReplicaBatches<'_>) -> Result<bool, StorageError> {
-        let (Some(mine), Some(theirs)) = (self.header(), other.header()) else { return Ok(false) };
-        let is_compacted = mine.base_offset < self.compacted_to || theirs.base_offset < other.compacted_to;
+    pub(super) fn is_consistent_with(
+        &self,
+        other: &ReplicaBatches<'_>,
+    ) -> Result<bool, StorageError> {
+        let (Some(mine), Some(theirs)) = (self.header(), other.header()) else {
+            return Ok(false);
+        };
+        let is_compacted =
+            mine.base_offset < self.compacted_to || theirs.base_offset < other.compacted_to;
         if mine == theirs || !is_compacted {
             return Ok(mine == theirs);
         }
-        match (BatchView::parse(&self.bytes()?), BatchView::parse(&other.bytes()?)) {
+        match (
+            BatchView::parse(&self.bytes()?),
+            BatchView::parse(&other.bytes()?),
+        ) {
             (Ok(mine), Ok(theirs)) => Ok(records::are_consistent(&mine, &theirs)),
             _ => Ok(false),
         }
     }
 
     fn bytes(&self) -> Result<Vec<u8>, StorageError> {
-        let (Some(segment), Some(batch)) = (&self.open, self.ahead.front()) else { return Ok(Vec::new()) };
+        let (Some(segment), Some(batch)) = (&self.open, self.ahead.front()) else {
+            return Ok(Vec::new());
+        };
         let mut bytes = vec![0; batch.header.size_bytes()];
         let read = fs::read_at(&segment.file, &segment.path, &mut bytes, batch.position)?;
         bytes.truncate(read);

@@ -25,55 +25,122 @@ pub struct Difference {
 
 impl Difference {
     /// Returns the difference between the current batches of `replicas` and those of `winners`.
-    pub(super) fn from_differing_batches(replicas: &[&ReplicaBatches<'_>], winners: &[&ReplicaBatches<'_>]) -> Difference {
-        let (log, Some(batch), Some(winner)) = (replicas[0].log(), replicas[0].header(), winners[0].header()) else {
+    pub(super) fn from_differing_batches(
+        replicas: &[&ReplicaBatches<'_>],
+        winners: &[&ReplicaBatches<'_>],
+    ) -> Difference {
+        let (log, Some(batch), Some(winner)) =
+            (replicas[0].log(), replicas[0].header(), winners[0].header())
+        else {
             unreachable!("only replicas with a batch are compared")
         };
         let offset = batch.base_offset.min(winner.base_offset);
         let (epoch, newest) = (batch.partition_leader_epoch, winner.partition_leader_epoch);
-        let was_committed = replicas.iter().any(|replica| replica.log().high_watermark > offset);
+        let was_committed = replicas
+            .iter()
+            .any(|replica| replica.log().high_watermark > offset);
         let there = format_nodes(winners);
         let (is_fault, what) = if epoch >= newest {
-            (true, format!("differs from {there} at {}", format_offsets(offset, batch.last_offset())))
+            (
+                true,
+                format!(
+                    "differs from {there} at {}",
+                    format_offsets(offset, batch.last_offset())
+                ),
+            )
         } else if was_committed {
-            let gone = format!("its committed records of leader epoch {epoch} were replaced by others of epoch {newest}");
-            (true, format!("differs from {there} from offset {offset} on: {gone}"))
+            let gone = format!(
+                "its committed records of leader epoch {epoch} were replaced by others of epoch \
+                 {newest}"
+            );
+            (
+                true,
+                format!("differs from {there} from offset {offset} on: {gone}"),
+            )
         } else {
             let tail = format_offsets(offset, log.end_offset - 1);
-            (false, format!("has records that {there} replaced, {tail}, none known as committed: they are truncated when the nodes run"))
+            (
+                false,
+                format!(
+                    "has records that {there} replaced, {tail}, none known as committed: they are \
+                     truncated when the nodes run"
+                ),
+            )
         };
         Difference::new(is_fault, offset, replicas, winners, &what)
     }
 
     /// Reports that `replica` lacks the batch that the others have at `offset`.
-    pub(super) fn from_missing_batch(replica: &ReplicaBatches<'_>, offset: i64, others: &[&ReplicaBatches<'_>]) -> Difference {
-        let next = replica.header().map_or(replica.log().high_watermark, |next| next.base_offset);
-        let what = format!("lacks {}, unlike {}", format_offsets(offset, next - 1), format_nodes(others));
+    pub(super) fn from_missing_batch(
+        replica: &ReplicaBatches<'_>,
+        offset: i64,
+        others: &[&ReplicaBatches<'_>],
+    ) -> Difference {
+        let next = replica
+            .header()
+            .map_or(replica.log().high_watermark, |next| next.base_offset);
+        let what = format!(
+            "lacks {}, unlike {}",
+            format_offsets(offset, next - 1),
+            format_nodes(others)
+        );
         Difference::new(true, offset, &[replica], others, &what)
     }
 
     /// Reports that `replica` ends before the others.
-    pub(super) fn from_log_ends(replica: &ReplicaBatches<'_>, longest: &[&ReplicaBatches<'_>]) -> Difference {
+    pub(super) fn from_log_ends(
+        replica: &ReplicaBatches<'_>,
+        longest: &[&ReplicaBatches<'_>],
+    ) -> Difference {
         let (end, last) = (replica.log().end_offset, longest[0].log().end_offset);
-        let was_committed = longest.iter().any(|replica| replica.log().high_watermark > end);
+        let was_committed = longest
+            .iter()
+            .any(|replica| replica.log().high_watermark > end);
         // After a crash, the checkpoints lag behind what was committed.
-        let rest = if was_committed { "it fetches the rest when the nodes run" } else { "the next leader decides whether the rest stays" };
-        let what = format!("ends at offset {end}, and on {} at {last}: {rest}", format_nodes(longest));
+        let rest = if was_committed {
+            "it fetches the rest when the nodes run"
+        } else {
+            "the next leader decides whether the rest stays"
+        };
+        let what = format!(
+            "ends at offset {end}, and on {} at {last}: {rest}",
+            format_nodes(longest)
+        );
         Difference::new(false, end, &[replica], longest, &what)
     }
 
-    fn new(is_fault: bool, offset: i64, replicas: &[&ReplicaBatches<'_>], others: &[&ReplicaBatches<'_>], what: &str) -> Difference {
-        let ids = |replicas: &[&ReplicaBatches<'_>]| replicas.iter().map(|replica| replica.node_id()).collect();
+    fn new(
+        is_fault: bool,
+        offset: i64,
+        replicas: &[&ReplicaBatches<'_>],
+        others: &[&ReplicaBatches<'_>],
+        what: &str,
+    ) -> Difference {
+        let ids = |replicas: &[&ReplicaBatches<'_>]| {
+            replicas.iter().map(|replica| replica.node_id()).collect()
+        };
         let topic_partition = replicas[0].log().topic_partition.clone();
         let problem = format!("{topic_partition} on {} {what}", format_nodes(replicas));
         let (path, position) = replicas[0].place();
-        Difference { is_fault, topic_partition, offset, nodes: ids(replicas), others: ids(others), path, position, problem }
+        Difference {
+            is_fault,
+            topic_partition,
+            offset,
+            nodes: ids(replicas),
+            others: ids(others),
+            path,
+            position,
+            problem,
+        }
     }
 }
 
 /// Returns `node 1`, or `nodes 1, 2 and 3`.
 fn format_nodes(replicas: &[&ReplicaBatches<'_>]) -> String {
-    let ids: Vec<String> = replicas.iter().map(|replica| replica.node_id().to_string()).collect();
+    let ids: Vec<String> = replicas
+        .iter()
+        .map(|replica| replica.node_id().to_string())
+        .collect();
     match ids.split_last() {
         Some((last, rest)) if !rest.is_empty() => format!("nodes {} and {last}", rest.join(", ")),
         _ => format!("node {}", ids.concat()),
@@ -81,5 +148,9 @@ fn format_nodes(replicas: &[&ReplicaBatches<'_>]) -> String {
 }
 
 fn format_offsets(first: i64, last: i64) -> String {
-    if last > first { format!("offsets {first} to {last}") } else { format!("offset {first}") }
+    if last > first {
+        format!("offsets {first} to {last}")
+    } else {
+        format!("offset {first}")
+    }
 }

@@ -8,7 +8,10 @@ pub(super) fn are_consistent(one: &BatchView<'_>, other: &BatchView<'_>) -> bool
     if immutable_header_fields(one.header()) != immutable_header_fields(other.header()) {
         return false;
     }
-    let (mut ours, mut theirs) = (one.records().map_while(Result::ok).peekable(), other.records().map_while(Result::ok).peekable());
+    let (mut ours, mut theirs) = (
+        one.records().map_while(Result::ok).peekable(),
+        other.records().map_while(Result::ok).peekable(),
+    );
     while let (Some(our), Some(their)) = (ours.peek(), theirs.peek()) {
         if our.offset == their.offset && our != their {
             return false;

@@ -11,7 +11,10 @@ const TRANSACTIONAL_CONTROL: i16 = 0x30;
 
 /// Returns the base offset and the record count of each whole batch.
 fn record_counts(records: &[u8]) -> Vec<(i64, i32)> {
-    Batches::new(records).map_while(Result::ok).map(|batch| (batch.header().base_offset, batch.header().record_count)).collect()
+    Batches::new(records)
+        .map_while(Result::ok)
+        .map(|batch| (batch.header().base_offset, batch.header().record_count))
+        .collect()
 }
 
 /// Replicates a log in which `r` is a batch with a record, `e` an empty batch, `c` an empty control
@@ -26,10 +29,16 @@ fn replicated_log(fixture: &Fixture, layout: &str) -> Log {
 
         let offset = log.log_end_offset();
         let mut bytes = batch(1, offset as i32, false, &[("k", Some("v"))]);
-        BatchViewMut::parse(&mut bytes).expect("a batch").set_base_offset(offset);
+        BatchViewMut::parse(&mut bytes)
+            .expect("a batch")
+            .set_base_offset(offset);
         if kind != 'r' {
             let mut header = *BatchView::parse(&bytes).expect("a batch").header();
-            header.attributes |= if kind == 'c' { TRANSACTIONAL_CONTROL } else { 0 };
+            header.attributes |= if kind == 'c' {
+                TRANSACTIONAL_CONTROL
+            } else {
+                0
+            };
             bytes = empty_batch(&header).to_vec();
         }
         log.append_as_follower(&bytes).expect("appended");
@@ -39,7 +48,9 @@ fn replicated_log(fixture: &Fixture, layout: &str) -> Log {
 }
 
 fn consume(log: &Log, offset: i64, max_bytes: usize) -> Vec<(i64, i32)> {
-    let read = log.read_for_consumer(offset, max_bytes, true, FetchIsolation::HighWatermark).expect("read");
+    let read = log
+        .read_for_consumer(offset, max_bytes, true, FetchIsolation::HighWatermark)
+        .expect("read");
     record_counts(&bytes_of(&read.records))
 }
 
@@ -55,12 +66,18 @@ fn only_the_last_batches_of_a_producer_and_of_the_round_stay_empty() {
     append_keyed(&log, 1, &[("active", Some("value"))]);
 
     clean(&log, &fixture.clock);
-    assert_eq!(record_counts(&batches(&log).concat()), [(7, 0), (8, 1), (9, 1)]);
+    assert_eq!(
+        record_counts(&batches(&log).concat()),
+        [(7, 0), (8, 1), (9, 1)]
+    );
 
     fixture.clock.advance(DAY_MS);
     log.cleaning().set_cleaned_to(None);
     clean(&log, &fixture.clock);
-    assert_eq!(record_counts(&batches(&log).concat()), [(7, 0), (8, 0), (9, 1)]);
+    assert_eq!(
+        record_counts(&batches(&log).concat()),
+        [(7, 0), (8, 0), (9, 1)]
+    );
 }
 
 #[test]
@@ -86,7 +103,10 @@ fn a_consumer_skips_empty_batches_if_records_follow() {
 fn a_consumer_never_gets_two_empty_batches_in_a_row() {
     let fixture = compacted(4000);
     let log = replicated_log(&fixture, "eereeerree");
-    assert_eq!(consume(&log, 0, 1000), [(1, 0), (2, 1), (5, 0), (6, 1), (7, 1), (9, 0)]);
+    assert_eq!(
+        consume(&log, 0, 1000),
+        [(1, 0), (2, 1), (5, 0), (6, 1), (7, 1), (9, 0)]
+    );
 }
 
 #[test]

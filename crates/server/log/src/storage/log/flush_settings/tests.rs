@@ -28,11 +28,20 @@ impl Syncer for CountingSyncer {
 }
 
 fn flush_every(flush_messages: i64) -> LogConfig {
-    LogConfig { flush_messages, segment_bytes: 400, ..LogConfig::default() }
+    LogConfig {
+        flush_messages,
+        segment_bytes: 400,
+        ..LogConfig::default()
+    }
 }
 
 fn open_log_on(disk: &SimulatedDisk, config: LogConfig) -> Log {
-    Log::open(LogOptions { dir: disk.dir().join("t-0"), topic_id: Some(TOPIC_ID), ..Fixture::new(config).options() }).expect("opened")
+    Log::open(LogOptions {
+        dir: disk.dir().join("t-0"),
+        topic_id: Some(TOPIC_ID),
+        ..Fixture::new(config).options()
+    })
+    .expect("opened")
 }
 
 fn with_syncer(log: Log) -> (Log, Arc<CountingSyncer>) {
@@ -43,7 +52,8 @@ fn with_syncer(log: Log) -> (Log, Arc<CountingSyncer>) {
 
 /// Appends a record, and returns the high watermark of a leader without followers.
 fn append(log: &Log) -> i64 {
-    log.append_as_leader(&plain_batch(START_MS, &["value"]), 0, AppendOrigin::Client).expect("appended");
+    log.append_as_leader(&plain_batch(START_MS, &["value"]), 0, AppendOrigin::Client)
+        .expect("appended");
     commit(log)
 }
 
@@ -55,14 +65,28 @@ fn commit(log: &Log) -> i64 {
 fn count_after_power_cut(disk: &SimulatedDisk, log: Log, random: &mut Random) -> i64 {
     drop(log);
     disk.cut_power(random);
-    records_from(&open_log_on(disk, LogConfig::default()), 0, 1000, FetchIsolation::LogEnd).len() as i64
+    records_from(
+        &open_log_on(disk, LogConfig::default()),
+        0,
+        1000,
+        FetchIsolation::LogEnd,
+    )
+    .len() as i64
 }
 
 #[test]
 fn appends_share_a_sync_and_commit_only_after_it() {
     let fixture = Fixture::new(flush_every(1));
     let (log, asked) = with_syncer(fixture.open());
-    assert_eq!([append(&log), append(&log), append(&log), log.settled_end_offset()], [0; 4]);
+    assert_eq!(
+        [
+            append(&log),
+            append(&log),
+            append(&log),
+            log.settled_end_offset()
+        ],
+        [0; 4]
+    );
     assert!(asked.syncs.load(Ordering::Relaxed) >= 3);
     log.sync_if_due().expect("synced");
     assert_eq!((log.settled_end_offset(), commit(&log)), (3, 3));
@@ -76,7 +100,10 @@ fn appends_share_a_sync_and_commit_only_after_it() {
 fn fewer_records_than_flush_messages_commit_without_a_sync() {
     let fixture = Fixture::new(flush_every(3));
     let (log, _) = with_syncer(fixture.open());
-    assert_eq!([append(&log), append(&log), append(&log), append(&log)], [1, 2, 2, 2]);
+    assert_eq!(
+        [append(&log), append(&log), append(&log), append(&log)],
+        [1, 2, 2, 2]
+    );
     log.sync_if_due().expect("synced");
     assert_eq!([commit(&log), append(&log)], [4, 5]);
 }
@@ -91,7 +118,10 @@ fn a_power_cut_loses_no_committed_record() {
         for _ in 0..random.below(40) {
             match random.below(10) {
                 0..3 => log.sync_if_due().expect("synced"),
-                3 => drop(log.truncate_to((log.log_end_offset() - 2).max(0)).expect("cut")),
+                3 => drop(
+                    log.truncate_to((log.log_end_offset() - 2).max(0))
+                        .expect("cut"),
+                ),
                 _ => drop(append(&log)),
             }
         }
@@ -112,7 +142,11 @@ fn records_that_a_killed_process_left_unsynced_are_synced_by_the_next_start() {
         drop(log);
         let log = open_log_on(&disk, flush_every(1));
         assert_eq!(commit(&log), 8);
-        assert_eq!(count_after_power_cut(&disk, log, &mut Random::new(seed)), 8, "seed {seed}");
+        assert_eq!(
+            count_after_power_cut(&disk, log, &mut Random::new(seed)),
+            8,
+            "seed {seed}"
+        );
     }
 }
 
@@ -129,11 +163,20 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
         if synced.is_ok() {
             break;
         }
-        assert!(log.sync_if_due().is_err(), "a second sync would succeed without the lost data");
-        assert_eq!((log.is_online(), log.settled_end_offset(), commit(&log)), (false, 0, 0));
+        assert!(
+            log.sync_if_due().is_err(),
+            "a second sync would succeed without the lost data"
+        );
+        assert_eq!(
+            (log.is_online(), log.settled_end_offset(), commit(&log)),
+            (false, 0, 0)
+        );
         failures += 1;
     }
-    assert_eq!(failures, 4, "the records, the topic's id, the partition's directory and the one that holds it");
+    assert_eq!(
+        failures, 4,
+        "the records, the topic's id, the partition's directory and the one that holds it"
+    );
 }
 
 #[test]
@@ -154,9 +197,17 @@ fn a_sync_fails_after_another_threads_sync_failed() {
 fn new_flush_settings_apply_to_existing_records() {
     let fixture = Fixture::new(LogConfig::default());
     let (log, asked) = with_syncer(fixture.open());
-    let so_far = || (asked.syncs.load(Ordering::Relaxed), asked.delays_ms.lock().clone());
+    let so_far = || {
+        (
+            asked.syncs.load(Ordering::Relaxed),
+            asked.delays_ms.lock().clone(),
+        )
+    };
     assert_eq!((append(&log), so_far()), (1, (0, vec![])));
-    log.update_config(Arc::new(LogConfig { flush_ms: 50, ..LogConfig::default() }));
+    log.update_config(Arc::new(LogConfig {
+        flush_ms: 50,
+        ..LogConfig::default()
+    }));
     assert_eq!((append(&log), so_far()), (2, (0, vec![50, 50])));
     log.update_config(Arc::new(flush_every(1)));
     assert_eq!(so_far().0, 1);

@@ -1,19 +1,27 @@
 //! Tests for renamed files, lost files and the open file limit.
 
 use super::*;
-use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, compacted, end_transaction};
+use crate::storage::cleaner::tests::{
+    DAY_MS, batch, clean_within, committed, compacted, end_transaction,
+};
 use crate::storage::segment::{TXN_INDEX_SUFFIX, segment_path};
 use crate::storage::txn_index_list::TXN_INDEX_LIST;
 
 #[cfg(target_os = "linux")]
 fn count_open_fds_in(dir: &Path) -> usize {
-    let links = std::fs::read_dir("/proc/self/fd").expect("listed").filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+    let links = std::fs::read_dir("/proc/self/fd")
+        .expect("listed")
+        .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
     links.filter(|target| target.starts_with(dir)).count()
 }
 
 #[test]
 fn deleted_segments_stay_readable_without_holding_descriptors() {
-    let fixture = Fixture::new(LogConfig { retention_bytes: 0, file_delete_delay_ms: 0, ..LogConfig::default() });
+    let fixture = Fixture::new(LogConfig {
+        retention_bytes: 0,
+        file_delete_delay_ms: 0,
+        ..LogConfig::default()
+    });
     let log = fixture.open();
     for _ in 0..30 {
         produce(&log, &plain_batch(START_MS, &["a"]));
@@ -23,7 +31,10 @@ fn deleted_segments_stay_readable_without_holding_descriptors() {
     assert_eq!(log.delete_old_segments().expect("deleted"), 30);
     log.remove_deleted_files().expect("removed");
     for segment in &held[..30] {
-        assert_eq!(segment.read_next_offset().expect("read"), segment.base_offset() + 1);
+        assert_eq!(
+            segment.read_next_offset().expect("read"),
+            segment.base_offset() + 1
+        );
     }
     #[cfg(target_os = "linux")]
     {
@@ -32,7 +43,12 @@ fn deleted_segments_stay_readable_without_holding_descriptors() {
     }
     drop(held);
     log.remove_deleted_files().expect("removed");
-    assert!(!fs::list(&log.dir()).expect("listed").iter().any(|path| path.to_string_lossy().ends_with(".log.deleted")));
+    assert!(
+        !fs::list(&log.dir())
+            .expect("listed")
+            .iter()
+            .any(|path| path.to_string_lossy().ends_with(".log.deleted"))
+    );
 }
 
 #[test]
@@ -57,12 +73,28 @@ fn a_lost_transaction_index_is_rebuilt() {
             log.roll().expect("rolled");
         }
         produce(&log, &batch(2, 0, false, &[("key", Some("valid"))]));
-        log.flush().and_then(|()| if is_clean { log.close() } else { Ok(()) }).expect("flushed");
+        log.flush()
+            .and_then(|()| if is_clean { log.close() } else { Ok(()) })
+            .expect("flushed");
         let path = segment_path(&log.dir(), 0, TXN_INDEX_SUFFIX, "");
-        if is_emptied { fs::write(&path, b"") } else { fs::remove_file(&path) }.expect("lost");
-        let log = Log::open(LogOptions { recovery_point: 3, had_clean_shutdown: is_clean, ..fixture.options() }).expect("opened");
+        if is_emptied {
+            fs::write(&path, b"")
+        } else {
+            fs::remove_file(&path)
+        }
+        .expect("lost");
+        let log = Log::open(LogOptions {
+            recovery_point: 3,
+            had_clean_shutdown: is_clean,
+            ..fixture.options()
+        })
+        .expect("opened");
         log.update_high_watermark(3);
-        assert_eq!(committed(&log, 1000).len(), 1, "clean: {is_clean}, rolled: {is_rolled}, emptied: {is_emptied}");
+        assert_eq!(
+            committed(&log, 1000).len(),
+            1,
+            "clean: {is_clean}, rolled: {is_rolled}, emptied: {is_emptied}"
+        );
     }
 }
 
@@ -85,7 +117,10 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     for round in 0..3 {
         fixture.clock.advance(2 * DAY_MS);
         log.remove_expired_producers();
-        produce(&log, &batch(3 + round, 0, false, &[("later", Some(&large))]));
+        produce(
+            &log,
+            &batch(3 + round, 0, false, &[("later", Some(&large))]),
+        );
         log.roll().expect("rolled");
         clean_within(&log, &fixture.clock, 1 << 20).expect("cleaned");
     }
@@ -93,7 +128,12 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     // Simulate Apache Kafka, which compacts without updating the transaction index list.
     fs::write(&list, &stale).expect("written");
     let end = log.log_end_offset();
-    let log = Log::open(LogOptions { recovery_point: end, had_clean_shutdown: true, ..fixture.options() }).expect("opened");
+    let log = Log::open(LogOptions {
+        recovery_point: end,
+        had_clean_shutdown: true,
+        ..fixture.options()
+    })
+    .expect("opened");
     log.update_high_watermark(end);
     assert_eq!(log.last_stable_offset(), end);
 }
@@ -107,8 +147,14 @@ fn the_log_does_not_end_after_an_abort_whose_index_entry_is_unwritten() {
         fs::faults::fail_with(operations, std::io::ErrorKind::Other);
         let appended = log.append_as_leader(&marker(1, false), 0, AppendOrigin::Coordinator);
         fs::faults::clear();
-        let index_bytes = fs::size(&segment_path(&log.dir(), 0, TXN_INDEX_SUFFIX, "")).expect("read").unwrap_or(0);
-        assert_eq!(log.log_end_offset() == 2, index_bytes > 0, "after {operations} operations");
+        let index_bytes = fs::size(&segment_path(&log.dir(), 0, TXN_INDEX_SUFFIX, ""))
+            .expect("read")
+            .unwrap_or(0);
+        assert_eq!(
+            log.log_end_offset() == 2,
+            index_bytes > 0,
+            "after {operations} operations"
+        );
         if appended.is_ok() {
             return;
         }

@@ -11,7 +11,9 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::records_from;
 use crate::storage::config::LogConfig;
 use crate::storage::fs;
-use crate::storage::log::{EARLIEST_TIMESTAMP, FetchIsolation, LATEST_TIMESTAMP, Log, LogOptions, MAX_TIMESTAMP};
+use crate::storage::log::{
+    EARLIEST_TIMESTAMP, FetchIsolation, LATEST_TIMESTAMP, Log, LogOptions, MAX_TIMESTAMP,
+};
 
 const END_OFFSET: i64 = 815;
 
@@ -23,22 +25,46 @@ fn copy_golden_files(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("temporary directory");
     fs::create_dir_all(&dir.path().join("golden-0")).expect("created");
     for path in fs::list(&golden_dir()).expect("listed") {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("a name");
         if wanted(name) {
-            fs::write(&dir.path().join("golden-0").join(name), &fs::read(&path).expect("read")).expect("written");
+            fs::write(
+                &dir.path().join("golden-0").join(name),
+                &fs::read(&path).expect("read"),
+            )
+            .expect("written");
         }
     }
     dir
 }
 
 fn open(dir: &tempfile::TempDir, had_clean_shutdown: bool) -> Log {
-    let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 1000, ..LogConfig::default() };
+    let config = LogConfig {
+        segment_bytes: 20_000,
+        index_interval_bytes: 1000,
+        ..LogConfig::default()
+    };
     // Set the clock to just after the last record, so that no producer has expired.
     let last = fs::read(&golden_dir().join("00000000000000000541.timeindex")).expect("read");
-    let timestamp = i64::from_be_bytes(last[last.len() - 12..][..8].try_into().expect("eight bytes"));
+    let timestamp = i64::from_be_bytes(
+        last[last.len() - 12..][..8]
+            .try_into()
+            .expect("eight bytes"),
+    );
     let clock = Arc::new(ManualClock::new(timestamp + 1000));
-    let options = LogOptions::new(dir.path().join("golden-0"), TopicPartition::new("golden", 0), Arc::new(config), clock);
-    Log::open(LogOptions { had_clean_shutdown, ..options }).expect("opened")
+    let options = LogOptions::new(
+        dir.path().join("golden-0"),
+        TopicPartition::new("golden", 0),
+        Arc::new(config),
+        clock,
+    );
+    Log::open(LogOptions {
+        had_clean_shutdown,
+        ..options
+    })
+    .expect("opened")
 }
 
 fn content(dir: &tempfile::TempDir, name: &str) -> Vec<u8> {
@@ -53,7 +79,14 @@ fn golden_content(name: &str) -> Vec<u8> {
 fn kafkas_partition_is_served() {
     let dir = copy_golden_files(|_| true);
     let log = open(&dir, true);
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.recovery_point()), (0, END_OFFSET, END_OFFSET));
+    assert_eq!(
+        (
+            log.log_start_offset(),
+            log.log_end_offset(),
+            log.recovery_point()
+        ),
+        (0, END_OFFSET, END_OFFSET)
+    );
     log.update_high_watermark(END_OFFSET);
     assert_eq!(log.last_stable_offset(), END_OFFSET);
     assert_eq!(log.end_offset_for_epoch(0), Some((0, 513)));
@@ -65,16 +98,48 @@ fn kafkas_partition_is_served() {
         assert_eq!(records[813].key.as_deref(), Some(&b"k1"[..]));
         assert_eq!(records[814].value.as_deref(), Some(&b"v2"[..]));
     }
-    let at = |timestamp| log.offset_for_timestamp(timestamp).expect("searched").expect("found");
-    assert_eq!((at(EARLIEST_TIMESTAMP).offset, at(EARLIEST_TIMESTAMP).leader_epoch), (0, 0));
-    assert_eq!((at(LATEST_TIMESTAMP).offset, at(LATEST_TIMESTAMP).leader_epoch), (END_OFFSET, 2));
+    let at = |timestamp| {
+        log.offset_for_timestamp(timestamp)
+            .expect("searched")
+            .expect("found")
+    };
+    assert_eq!(
+        (
+            at(EARLIEST_TIMESTAMP).offset,
+            at(EARLIEST_TIMESTAMP).leader_epoch
+        ),
+        (0, 0)
+    );
+    assert_eq!(
+        (
+            at(LATEST_TIMESTAMP).offset,
+            at(LATEST_TIMESTAMP).leader_epoch
+        ),
+        (END_OFFSET, 2)
+    );
     let records = records_from(&log, 0, 1 << 20, FetchIsolation::LogEnd);
-    let newest = records.iter().map(|record| record.timestamp).max().expect("records");
-    let first_newest = records.iter().find(|record| record.timestamp == newest).expect("a record");
-    assert_eq!((at(MAX_TIMESTAMP).timestamp, at(MAX_TIMESTAMP).offset), (newest, first_newest.offset));
+    let newest = records
+        .iter()
+        .map(|record| record.timestamp)
+        .max()
+        .expect("records");
+    let first_newest = records
+        .iter()
+        .find(|record| record.timestamp == newest)
+        .expect("a record");
+    assert_eq!(
+        (at(MAX_TIMESTAMP).timestamp, at(MAX_TIMESTAMP).offset),
+        (newest, first_newest.offset)
+    );
     for record in records.iter().step_by(37) {
-        let first = records.iter().find(|other| other.timestamp >= record.timestamp).expect("a record");
-        assert_eq!((at(record.timestamp).timestamp, at(record.timestamp).offset), (first.timestamp, first.offset));
+        let first = records
+            .iter()
+            .find(|other| other.timestamp >= record.timestamp)
+            .expect("a record");
+        assert_eq!(
+            (at(record.timestamp).timestamp, at(record.timestamp).offset),
+            (first.timestamp, first.offset)
+        );
     }
 }
 
@@ -85,7 +150,11 @@ fn a_clean_open_and_stop_changes_no_file() {
     log.flush().expect("flushed");
     log.close().expect("closed");
     for path in fs::list(&golden_dir()).expect("listed") {
-        let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("a name")
+            .to_owned();
         // Like Kafka, loading deletes a snapshot that is neither the latest nor at a segment start.
         if name != "00000000000000000513.snapshot" {
             assert_eq!(content(&dir, &name), golden_content(&name), "{name}");
@@ -108,7 +177,11 @@ fn rebuilt_files_match_kafkas_files() {
             assert_eq!(content(&dir, &name), golden_content(&name), "{name}");
         }
     }
-    for name in ["00000000000000000541.snapshot", "00000000000000000815.snapshot", "leader-epoch-checkpoint"] {
+    for name in [
+        "00000000000000000541.snapshot",
+        "00000000000000000815.snapshot",
+        "leader-epoch-checkpoint",
+    ] {
         assert_eq!(content(&dir, name), golden_content(name), "{name}");
     }
 }

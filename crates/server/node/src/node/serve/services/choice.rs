@@ -17,19 +17,35 @@ pub(in crate::node::serve) fn add_option(serve: Command, known: &[ColocatedServi
         return serve;
     }
     let help = format!(
-        "Also run services: {}, or all. Use NAME=PORT or NAME=HOST:PORT to set an address, and --override NAME.KEY=VALUE to set a \
-         property. With all, a service picks a free port if its default port is in use",
+        "Also run services: {}, or all. Use NAME=PORT or NAME=HOST:PORT to set an address, and \
+         --override NAME.KEY=VALUE to set a property. With all, a service picks a free port if its \
+         default port is in use",
         names(known)
     );
-    serve.arg(Arg::new("with").long("with").value_name("SERVICES").help(help).action(ArgAction::Append).value_delimiter(','))
+    serve.arg(
+        Arg::new("with")
+            .long("with")
+            .value_name("SERVICES")
+            .help(help)
+            .action(ArgAction::Append)
+            .value_delimiter(','),
+    )
 }
 
 fn names(known: &[ColocatedService]) -> String {
-    known.iter().map(|colocated| colocated.name).collect::<Vec<_>>().join(", ")
+    known
+        .iter()
+        .map(|colocated| colocated.name)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn services_in_all(known: &[ColocatedService]) -> Vec<ColocatedService> {
-    known.iter().filter(|colocated| colocated.is_in_all).copied().collect()
+    known
+        .iter()
+        .filter(|colocated| colocated.is_in_all)
+        .copied()
+        .collect()
 }
 
 #[derive(Clone, Debug)]
@@ -55,63 +71,126 @@ pub(in crate::node::serve) fn choose(
     let mut places: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
         match word.split_once('=').unwrap_or((word.as_str(), "")) {
-            ("all", "") => services_in_all(known).iter().for_each(|colocated| _ = places.entry(colocated.name).or_default()),
-            (name, place) if known.iter().any(|colocated| colocated.name == name) => _ = places.insert(name, place),
-            _ => return Err(format!("--with takes {} or all, not '{word}'", names(known))),
+            ("all", "") => services_in_all(known)
+                .iter()
+                .for_each(|colocated| _ = places.entry(colocated.name).or_default()),
+            (name, place) if known.iter().any(|colocated| colocated.name == name) => {
+                _ = places.insert(name, place)
+            }
+            _ => {
+                return Err(format!(
+                    "--with takes {} or all, not '{word}'",
+                    names(known)
+                ));
+            }
         }
     }
     let mut chosen = Vec::new();
     for colocated in known {
-        let Some(&place) = places.get(colocated.name) else { continue };
-        let host = if colocated.stays_on_localhost && !host.starts_with("127.") && host != "[::1]" { "localhost" } else { host };
+        let Some(&place) = places.get(colocated.name) else {
+            continue;
+        };
+        let host = if colocated.stays_on_localhost && !host.starts_with("127.") && host != "[::1]" {
+            "localhost"
+        } else {
+            host
+        };
         let listen = match place {
-            "" => format!("{host}:{}", if node_port == "0" { 0 } else { colocated.default_port }),
+            "" => format!(
+                "{host}:{}",
+                if node_port == "0" {
+                    0
+                } else {
+                    colocated.default_port
+                }
+            ),
             port if !port.contains(':') => format!("{host}:{port}"),
             address => address.to_owned(),
         };
-        if listen.contains("://") || listen.rsplit(':').next().is_none_or(|port| port.parse::<u16>().is_err()) {
-            return Err(format!("--with {}={place}: expected PORT or HOST:PORT", colocated.name));
+        if listen.contains("://")
+            || listen
+                .rsplit(':')
+                .next()
+                .is_none_or(|port| port.parse::<u16>().is_err())
+        {
+            return Err(format!(
+                "--with {}={place}: expected PORT or HOST:PORT",
+                colocated.name
+            ));
         }
         let prefix = format!("{}.", colocated.name);
         let own = overrides.extract_if(.., |(key, _)| key.starts_with(&prefix));
-        let properties = own.map(|(key, value)| (key[prefix.len()..].to_owned(), value)).collect();
-        let is_named = words.iter().any(|word| word.split('=').next() == Some(colocated.name));
-        chosen.push(ChosenService { colocated: *colocated, listen, is_named, properties });
+        let properties = own
+            .map(|(key, value)| (key[prefix.len()..].to_owned(), value))
+            .collect();
+        let is_named = words
+            .iter()
+            .any(|word| word.split('=').next() == Some(colocated.name));
+        chosen.push(ChosenService {
+            colocated: *colocated,
+            listen,
+            is_named,
+            properties,
+        });
     }
     Ok(chosen)
 }
 
 pub(in crate::node::serve) fn has_registry(chosen: &[ChosenService]) -> bool {
-    chosen.iter().any(|service| service.colocated.name == own_registry::SERVICE)
+    chosen
+        .iter()
+        .any(|service| service.colocated.name == own_registry::SERVICE)
 }
 
 impl ChosenService {
     /// Returns the service's listen address, plus its default port if that port was already in use.
     pub(super) fn place(&self, in_container: bool) -> (String, Option<&str>) {
-        let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else { return (self.listen.clone(), None) };
+        let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else {
+            return (self.listen.clone(), None);
+        };
         let addresses: &[&str] = match host {
             "" => &["0.0.0.0"],
             "localhost" => &["127.0.0.1", "[::1]"],
             host => &[host],
         };
-        let is_taken = |host: &&str| TcpListener::bind(format!("{host}:{port}")).is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-        let has_own_port = self.properties.contains_key("listeners") || self.properties.contains_key("port");
+        let is_taken = |host: &&str| {
+            TcpListener::bind(format!("{host}:{port}"))
+                .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+        };
+        let has_own_port =
+            self.properties.contains_key("listeners") || self.properties.contains_key("port");
         let taken = (!has_own_port && addresses.iter().any(is_taken)).then_some(port);
         // In a container, "localhost" binds all addresses, which `--with all` must not imply.
-        let host = if in_container && self.colocated.stays_on_localhost && host == "localhost" { "127.0.0.1" } else { host };
-        (format!("{host}:{}", if taken.is_some() { "0" } else { port }), taken)
+        let host = if in_container && self.colocated.stays_on_localhost && host == "localhost" {
+            "127.0.0.1"
+        } else {
+            host
+        };
+        (
+            format!("{host}:{}", if taken.is_some() { "0" } else { port }),
+            taken,
+        )
     }
 }
 
 /// Moves a service's security settings from the node's properties file to the service. Its other
 /// keys are ignored, because changing e.g. `connect.group.id` would orphan its stored state.
-pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file: &mut PropertiesFile) -> anyhow::Result<()> {
+pub(in crate::node::serve) fn take_from_file(
+    chosen: &mut [ChosenService],
+    file: &mut PropertiesFile,
+) -> anyhow::Result<()> {
     for service in chosen {
         let prefix = format!("{}.", service.colocated.name);
         let (mut own, mut idle) = (BTreeMap::new(), Vec::new());
-        for (key, value) in file.properties.extract_if(.., |key, _| key.starts_with(&prefix)) {
+        for (key, value) in file
+            .properties
+            .extract_if(.., |key, _| key.starts_with(&prefix))
+        {
             match &key[prefix.len()..] {
-                short if securing::is_security_key(short) || short.starts_with("config.providers") => {
+                short
+                    if securing::is_security_key(short)
+                        || short.starts_with("config.providers") =>
+                {
                     drop(own.insert(short.to_owned(), value))
                 }
                 _ => idle.push(key),
@@ -119,13 +198,31 @@ pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file:
         }
         // Reject near-miss prefixes: a misspelled security key would only warn and leave the port
         // unsecured.
-        let alike = [service.colocated.name.replace('-', "."), service.colocated.name.replace("sql", "ksql")];
-        let login = |key: &str| Some(alike.iter().find_map(|name| key.strip_prefix(name))?.strip_prefix(".authentication.")?.to_owned());
-        if let Some((key, rest)) = file.properties.keys().find_map(|key| Some((key, login(key)?))) {
+        let alike = [
+            service.colocated.name.replace('-', "."),
+            service.colocated.name.replace("sql", "ksql"),
+        ];
+        let login = |key: &str| {
+            Some(
+                alike
+                    .iter()
+                    .find_map(|name| key.strip_prefix(name))?
+                    .strip_prefix(".authentication.")?
+                    .to_owned(),
+            )
+        };
+        if let Some((key, rest)) = file
+            .properties
+            .keys()
+            .find_map(|key| Some((key, login(key)?)))
+        {
             anyhow::bail!("{key} would secure nothing; write {prefix}authentication.{rest}");
         }
         if !idle.is_empty() {
-            file.warnings.push(format!("{}: no effect in the node's file; set each with --override KEY=VALUE", idle.join(", ")));
+            file.warnings.push(format!(
+                "{}: no effect in the node's file; set each with --override KEY=VALUE",
+                idle.join(", ")
+            ));
         }
         securing::overlay(&mut own, std::mem::take(&mut service.properties))?;
         service.properties = own;
@@ -149,16 +246,34 @@ mod tests {
 
     fn listen_addresses(words: &[&str], listen: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        Ok(choose(&KNOWN, &words, listen, &mut Vec::new())?.into_iter().map(|chosen| chosen.listen).collect())
+        Ok(choose(&KNOWN, &words, listen, &mut Vec::new())?
+            .into_iter()
+            .map(|chosen| chosen.listen)
+            .collect())
     }
 
     #[test]
     fn a_service_listens_on_the_nodes_host_by_default() {
-        assert_eq!(listen_addresses(&["all"], "localhost:9092"), Ok(vec!["localhost:81".to_owned()]));
-        assert_eq!(listen_addresses(&["one"], "[::1]:0"), Ok(vec!["[::1]:0".to_owned()]));
-        assert_eq!(listen_addresses(&["one=7", "all"], ":9092"), Ok(vec![":7".to_owned()]));
-        assert_eq!(listen_addresses(&["one=a:7"], ":0"), Ok(vec!["a:7".to_owned()]));
-        assert_eq!(listen_addresses(&["two"], ":0"), Err("--with takes one or all, not 'two'".to_owned()));
+        assert_eq!(
+            listen_addresses(&["all"], "localhost:9092"),
+            Ok(vec!["localhost:81".to_owned()])
+        );
+        assert_eq!(
+            listen_addresses(&["one"], "[::1]:0"),
+            Ok(vec!["[::1]:0".to_owned()])
+        );
+        assert_eq!(
+            listen_addresses(&["one=7", "all"], ":9092"),
+            Ok(vec![":7".to_owned()])
+        );
+        assert_eq!(
+            listen_addresses(&["one=a:7"], ":0"),
+            Ok(vec!["a:7".to_owned()])
+        );
+        assert_eq!(
+            listen_addresses(&["two"], ":0"),
+            Err("--with takes one or all, not 'two'".to_owned())
+        );
         assert!(listen_addresses(&["one=x"], ":0").is_err());
     }
 
@@ -166,10 +281,16 @@ mod tests {
     fn only_services_from_all_fall_back_to_a_free_port_or_container_loopback() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = taken.local_addr().expect("bound").port();
-        let known = [ColocatedService { default_port: port, stays_on_localhost: true, ..KNOWN[0] }];
+        let known = [ColocatedService {
+            default_port: port,
+            stays_on_localhost: true,
+            ..KNOWN[0]
+        }];
         let place = |words: &str, in_container| {
             let words: Vec<String> = words.split(',').map(str::to_owned).collect();
-            let chosen = choose(&known, &words, "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0);
+            let chosen = choose(&known, &words, "0.0.0.0:9092", &mut Vec::new())
+                .expect("valid")
+                .remove(0);
             let (listen, taken) = chosen.place(in_container);
             (listen, taken.is_some())
         };
@@ -180,9 +301,25 @@ mod tests {
 
     #[test]
     fn a_local_service_runs_only_by_name_and_leaves_localhost_only_if_its_host_is_named() {
-        let local = [ColocatedService { stays_on_localhost: true, is_in_all: false, ..KNOWN[0] }];
-        let listen = |word: &str| choose(&local, &[word.to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").remove(0).listen;
-        assert_eq!(["one", "one=7", "one=0.0.0.0:7"].map(listen), ["localhost:81", "localhost:7", "0.0.0.0:7"]);
-        assert!(choose(&local, &["all".to_owned()], "0.0.0.0:9092", &mut Vec::new()).expect("valid").is_empty());
+        let local = [ColocatedService {
+            stays_on_localhost: true,
+            is_in_all: false,
+            ..KNOWN[0]
+        }];
+        let listen = |word: &str| {
+            choose(&local, &[word.to_owned()], "0.0.0.0:9092", &mut Vec::new())
+                .expect("valid")
+                .remove(0)
+                .listen
+        };
+        assert_eq!(
+            ["one", "one=7", "one=0.0.0.0:7"].map(listen),
+            ["localhost:81", "localhost:7", "0.0.0.0:7"]
+        );
+        assert!(
+            choose(&local, &["all".to_owned()], "0.0.0.0:9092", &mut Vec::new())
+                .expect("valid")
+                .is_empty()
+        );
     }
 }

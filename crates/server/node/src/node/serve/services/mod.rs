@@ -56,41 +56,74 @@ pub(super) struct RunningServices {
 }
 
 impl RunningServices {
-    pub(super) async fn start(&mut self, chosen: &[ChosenService], host: Host<'_>) -> anyhow::Result<()> {
+    pub(super) async fn start(
+        &mut self,
+        chosen: &[ChosenService],
+        host: Host<'_>,
+    ) -> anyhow::Result<()> {
         let mut shared = ServiceContext {
             bootstrap_servers: host.bootstrap_servers.to_owned(),
             in_container: std::env::var_os(IN_CONTAINER_ENV).is_some(),
             ..ServiceContext::default()
         };
-        let format = if host.json_log { LogFormat::Json } else { LogFormat::Text };
+        let format = if host.json_log {
+            LogFormat::Json
+        } else {
+            LogFormat::Text
+        };
         // Spawn all processes at once. Each then waits for its signal to start serving.
         let mut turns = Vec::new();
         for service in chosen {
-            let ((begin, begun), (told, ready), (stop, stopped)) = (oneshot::channel(), oneshot::channel(), oneshot::channel());
-            let supervisor = self.runtime()?.spawn(Supervisor::new(service.colocated.name, format).run(begun, told, stopped));
+            let ((begin, begun), (told, ready), (stop, stopped)) =
+                (oneshot::channel(), oneshot::channel(), oneshot::channel());
+            let supervisor = self
+                .runtime()?
+                .spawn(Supervisor::new(service.colocated.name, format).run(begun, told, stopped));
             self.services.push(SupervisedService { stop, supervisor });
             turns.push((service, begin, ready));
         }
         for (service, begin, ready) in turns {
-            let (name, (listen, taken)) = (service.colocated.name, service.place(shared.in_container));
-            let security = host.certificates.map(|directory| security(directory, host.properties)).transpose()?;
-            let _ =
-                begin.send(ServiceContext { listen, security: security.clone(), properties: service.properties.clone(), ..shared.clone() });
-            let ready = ready.await.context("the service supervisor thread exited")?.map_err(|problem| anyhow!("{name}: {problem}"))?;
-            let note = taken.map(|port| format!(" (a free port, because {port} is taken)")).unwrap_or_default();
+            let (name, (listen, taken)) =
+                (service.colocated.name, service.place(shared.in_container));
+            let security = host
+                .certificates
+                .map(|directory| security(directory, host.properties))
+                .transpose()?;
+            let _ = begin.send(ServiceContext {
+                listen,
+                security: security.clone(),
+                properties: service.properties.clone(),
+                ..shared.clone()
+            });
+            let ready = ready
+                .await
+                .context("the service supervisor thread exited")?
+                .map_err(|problem| anyhow!("{name}: {problem}"))?;
+            let note = taken
+                .map(|port| format!(" (a free port, because {port} is taken)"))
+                .unwrap_or_default();
             self.ready_lines.push(ready.line + &note);
             shared.siblings.insert(name.to_owned(), ready.url);
             shared.sibling_topics.extend(ready.topics);
-            if let Some(url) = shared.sibling(name).filter(|_| name == own_registry::SERVICE) {
+            if let Some(url) = shared
+                .sibling(name)
+                .filter(|_| name == own_registry::SERVICE)
+            {
                 own_registry::publish_settings(url, security.as_ref());
             }
         }
         if let Some(directory) = host.certificates {
             // Clients reach a service that listens on all addresses under the broker's name.
-            let broker = host.bootstrap_servers.split(',').next().and_then(|address| address.rsplit_once(':'));
+            let broker = host
+                .bootstrap_servers
+                .split(',')
+                .next()
+                .and_then(|address| address.rsplit_once(':'));
             let advertised = format!("://{}:", broker.map_or("localhost", |(name, _)| name));
             for url in shared.siblings.values_mut() {
-                *url = url.replace("://0.0.0.0:", &advertised).replace("://[::]:", &advertised);
+                *url = url
+                    .replace("://0.0.0.0:", &advertised)
+                    .replace("://[::]:", &advertised);
             }
             shared.siblings.retain(|_, url| url.starts_with("https://"));
             directory.set_services(shared.siblings)?;
@@ -104,9 +137,15 @@ impl RunningServices {
         if let Some((handle, _)) = &self.thread {
             return Ok(handle.clone());
         }
-        let runtime = Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?;
         let (handle, (end, ended)) = (runtime.handle().clone(), oneshot::channel());
-        std::thread::Builder::new().name("services".to_owned()).spawn(move || runtime.block_on(ended)).context("cannot start a thread")?;
+        std::thread::Builder::new()
+            .name("services".to_owned())
+            .spawn(move || runtime.block_on(ended))
+            .context("cannot start a thread")?;
         Ok(self.thread.insert((handle, end)).0.clone())
     }
 
@@ -131,15 +170,35 @@ fn security(directory: &Directory, node: &BTreeMap<String, String>) -> anyhow::R
     let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let client = properties::read(&bytes)?.properties;
     // An overridden list of PLAIN users may have only the administrator.
-    let lists =
-        |user: &str| node.iter().any(|(key, list)| key.ends_with(".plain.sasl.jaas.config") && list.contains(&format!("user_{user}")));
-    let user = if lists(ADMIN) && !lists(NODE_USER) { ADMIN } else { NODE_USER };
-    let password = directory.password(user).with_context(|| format!("{user} has no password"))?.clone();
+    let lists = |user: &str| {
+        node.iter().any(|(key, list)| {
+            key.ends_with(".plain.sasl.jaas.config") && list.contains(&format!("user_{user}"))
+        })
+    };
+    let user = if lists(ADMIN) && !lists(NODE_USER) {
+        ADMIN
+    } else {
+        NODE_USER
+    };
+    let password = directory
+        .password(user)
+        .with_context(|| format!("{user} has no password"))?
+        .clone();
     let client = with_user_credentials(&client, user, &password, "PLAIN");
     let mut tls = properties::parse(&directory.node_security())?;
     let rule = |key: &str| Some((key.to_owned(), node.get(key).or(tls.get(key))?.clone()));
     let mut rules = BTreeMap::new();
-    rules.extend([SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND].into_iter().filter_map(rule));
+    rules.extend(
+        [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND]
+            .into_iter()
+            .filter_map(rule),
+    );
     tls.retain(|key, _| key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore."));
-    Ok(Security { client, tls, rules, user: user.to_owned(), password })
+    Ok(Security {
+        client,
+        tls,
+        rules,
+        user: user.to_owned(),
+        password,
+    })
 }

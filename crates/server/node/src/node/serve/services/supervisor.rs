@@ -53,13 +53,19 @@ impl Process {
         socket.set_nonblocking(true)?;
         let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
         let child = Command::from(command).kill_on_drop(true).spawn()?;
-        let ((commands, mut waiting), mut writing) = (mpsc::unbounded_channel::<ServiceCommand>(), JoinSet::new());
+        let ((commands, mut waiting), mut writing) =
+            (mpsc::unbounded_channel::<ServiceCommand>(), JoinSet::new());
         writing.spawn(async move {
             while let Some(order) = waiting.recv().await {
                 let _ = writer.write_all(order.to_line().as_bytes()).await;
             }
         });
-        Ok(Process { child, commands, reports: BufReader::new(reader).lines(), _writer: writing })
+        Ok(Process {
+            child,
+            commands,
+            reports: BufReader::new(reader).lines(),
+            _writer: writing,
+        })
     }
 
     fn tell(&self, order: ServiceCommand) {
@@ -73,7 +79,10 @@ impl Process {
 
     /// Waits for the process to exit. Kills it and returns `None` if the deadline passes.
     async fn end(&mut self, by: Instant) -> Option<ExitStatus> {
-        let status = timeout_at(by, self.child.wait()).await.ok().and_then(Result::ok);
+        let status = timeout_at(by, self.child.wait())
+            .await
+            .ok()
+            .and_then(Result::ok);
         if status.is_none() {
             let _ = timeout(RESPONSE_TIMEOUT, self.child.kill()).await;
         }
@@ -82,19 +91,27 @@ impl Process {
 
     /// Stops the process. Returns whether it exited without being killed.
     async fn stop(&mut self, by: Instant) -> bool {
-        if let Some(id) = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+        if let Some(id) = self
+            .child
+            .id()
+            .and_then(|id| Pid::from_raw(id.try_into().ok()?))
+        {
             // Resume a suspended process, so that it can shut down cleanly.
             let _ = kill_process(id, Signal::CONT);
         }
         self.tell(ServiceCommand::Stop);
         let answers = timeout(RESPONSE_TIMEOUT, self.report()).await.is_ok();
-        self.end(if answers { by } else { Instant::now() }).await.is_some()
+        self.end(if answers { by } else { Instant::now() })
+            .await
+            .is_some()
     }
 }
 
 fn describe(status: Option<ExitStatus>) -> String {
     match status.map(|status| (status, status.signal())) {
-        Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => "it was killed, perhaps because memory was short".to_owned(),
+        Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => {
+            "it was killed, perhaps because memory was short".to_owned()
+        }
         Some((status, _)) => format!("it has ended with {status}"),
         None => "the service closed its socket to the node".to_owned(),
     }
@@ -111,7 +128,13 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) fn new(name: &'static str, format: LogFormat) -> Supervisor {
-        Supervisor { name, format, process: None, ready_at: None, first: None }
+        Supervisor {
+            name,
+            format,
+            process: None,
+            ready_at: None,
+            first: None,
+        }
     }
 
     /// Starts the service once its context arrives. A failed first start is not retried.
@@ -136,7 +159,10 @@ impl Supervisor {
         if let Some(process) = &mut self.process
             && !process.stop(by).await
         {
-            warn!("killed the service {}, because it did not stop in time", self.name);
+            warn!(
+                "killed the service {}, because it did not stop in time",
+                self.name
+            );
         }
     }
 
@@ -148,11 +174,18 @@ impl Supervisor {
             if let Some(first) = self.first.take() {
                 return drop(first.send(Err(cause)));
             }
-            if self.ready_at.take().is_some_and(|at| at.elapsed() > BACKOFF_RESET_UPTIME) {
+            if self
+                .ready_at
+                .take()
+                .is_some_and(|at| at.elapsed() > BACKOFF_RESET_UPTIME)
+            {
                 failures = 0;
             }
             let pause = RESTART_BACKOFF.exact(failures);
-            error!("the service {name} has stopped, and starts again in {} ms: {cause}", pause.as_millis());
+            error!(
+                "the service {name} has stopped, and starts again in {} ms: {cause}",
+                pause.as_millis()
+            );
             service_states::record_exit(name, SystemClock::shared().now_ms(), cause);
             sleep(pause).await;
             failures += 1;
@@ -162,7 +195,11 @@ impl Supervisor {
     /// Runs the service process until it exits, and returns the exit reason.
     async fn run_process(&mut self, context: &mut ServiceContext) -> String {
         let name = self.name;
-        let process = match self.process.take().map_or_else(|| Process::start(name, self.format), Ok) {
+        let process = match self
+            .process
+            .take()
+            .map_or_else(|| Process::start(name, self.format), Ok)
+        {
             Ok(process) => self.process.insert(process),
             Err(error) => return format!("cannot start its process: {error}"),
         };
@@ -193,7 +230,10 @@ impl Supervisor {
                     continue;
                 }
             };
-            if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
+            if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS
+                && report.is_some()
+                && self.ready_at.is_some()
+            {
                 info!("the service {name} answers again");
                 service_states::set_state(name, State::Running);
             }
@@ -226,8 +266,15 @@ impl Supervisor {
 
 /// Makes a restarted process reuse this one's port and link.
 fn keep_address(context: &mut ServiceContext, ready: &ReadyInfo) {
-    let is_own = ["listeners", "port"].iter().all(|key| !context.properties.contains_key(*key));
-    if let Some((host, (_, port))) = context.listen.strip_suffix(":0").zip(ready.url.rsplit_once(':')).filter(|_| is_own) {
+    let is_own = ["listeners", "port"]
+        .iter()
+        .all(|key| !context.properties.contains_key(*key));
+    if let Some((host, (_, port))) = context
+        .listen
+        .strip_suffix(":0")
+        .zip(ready.url.rsplit_once(':'))
+        .filter(|_| is_own)
+    {
         context.listen = format!("{host}:{port}");
     }
     context.token.clone_from(&ready.token);
