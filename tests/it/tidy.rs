@@ -594,11 +594,6 @@ const CYCLES: &[(&str, &[&str], &str)] = &[
         "an object has values, and a value may be an object",
     ),
     (
-        "data-plane",
-        &["context", "dispatch", "handlers"],
-        "a node has the table of handlers, which take the node",
-    ),
-    (
         "coordinator",
         &["group"],
         "one state machine: each kind of group can become another",

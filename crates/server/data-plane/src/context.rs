@@ -39,22 +39,20 @@ use super::coordinators::share_persister::SharePersister;
 use super::coordinators::streams_topics::StreamsTopics;
 use super::coordinators::topics_in_creation::TopicsInCreation;
 use super::coordinators::transaction::TransactionCoordinator;
-use super::dispatch::ListenerApis;
 use super::fetch_session::FetchSessions;
 use super::inter_broker::InterBrokerClient;
 use super::metrics::Metrics;
 use super::metrics::telemetry::Telemetry;
+use super::net::follower_connections::FollowerConnections;
 use super::net::request_memory::RequestMemory;
 use super::quota::Quotas;
 use super::rejected_records::RejectedRecords;
 use super::remote_reads::RemoteReads;
 use super::schema_validation::SchemaValidation;
 use super::share::SharePartitions;
-use crate::net::follower_connections::FollowerConnections;
 
 /// The state common to brokers and controllers. Every field does its own locking.
 pub struct Node {
-    pub apis_on: fn(ListenerKind) -> &'static ListenerApis,
     /// The current configs; see [`Node::config`].
     pub dynamic_config: Arc<DynamicConfig>,
     pub authentication: Arc<Authentication>,

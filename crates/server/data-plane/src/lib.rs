@@ -1,8 +1,8 @@
 //! The data plane of a broker: connections, and the requests of producers and consumers.
 //!
 //! A request passes through [`net`] (`listener` -> `connection` -> `socket`), [`dispatch`],
-//! [`handlers`], `ottla_replication::partition` and `ottla_log::storage::log`. Handlers get the
-//! parts of the node from [`context`].
+//! [`respond`], [`handlers`], `ottla_replication::partition` and `ottla_log::storage::log`.
+//! Handlers get the parts of the node from [`context`].
 //!
 //! This crate is optimized for speed, which compiles slowly. Code that records do not pass through
 //! belongs in `ottla-node` or `ottla-control-plane`.
@@ -39,5 +39,6 @@ pub mod quota;
 mod rejected_records;
 pub mod remote_reads;
 pub mod reply;
+pub mod respond;
 pub mod schema_validation;
 pub mod share;

@@ -1,174 +1,298 @@
 //! The table of served APIs. [`ottla_data_plane::dispatch`] looks up each request in it.
 //!
+//! The handlers are in two crates. Those of running producers and consumers are in
+//! [`ottla_data_plane::handlers`], which is optimized for speed. The others are in this crate, which
+//! is optimized for size. The table is here because only this crate sees both.
+//!
 //! ApiVersions and the fuzz targets derive from [`SERVED`], and a test compares the table in
-//! `docs/reference/compatibility.md` with it. To serve another API, add one line, sorted by name,
-//! and a file in `handlers`. An API that brokers and controllers answer differently (Fetch) has two
-//! lines.
+//! `docs/reference/compatibility.md` with it. To serve another API, add a row, sorted by name, and
+//! a file in `handlers`. An API that brokers and controllers answer differently (Fetch) has two
+//! rows.
 
-use std::sync::LazyLock;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use ottla_controller::refusal::Refuse;
+use ottla_data_plane::context::{Node, Role};
+use ottla_data_plane::dispatch::Handler::{self, Both, Broker, Controller};
 pub use ottla_data_plane::dispatch::{DispatchError, ServedApi};
-use ottla_data_plane::dispatch::{Handler, ListenerApis, decode};
-use ottla_data_plane::respond;
+use ottla_data_plane::dispatch::{Dispatcher, ListenerApis};
+use ottla_data_plane::handlers as data_plane;
+use ottla_data_plane::respond::{
+    HandlerState, ReplyFuture, decode_request, finalize_response, respond,
+};
 use ottla_security::acl::Resource;
-use ottla_server_common::request_context::ListenerKind;
+use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_wire::protocol::acls::AclOperation;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::codec::{Reader, Request};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 
 use crate::handlers;
 
-/// Calls a handler if the client has the permission that the table requires:
+/// Turns an async handler into a function pointer for the table. The first argument is the
+/// permission that the client needs:
 /// - `Nothing`: every client is served.
-/// - `Cluster(operation)`: checked before the handler. `ClusterAction` also exempts from quotas.
 /// - `PerItem`: the check depends on the request, so the handler calls `Node::access`.
 ///   `tests/it/authorization` tries every API without permissions.
-macro_rules! authorized {
-    (Nothing, $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
-        $handle
+/// - `Cluster(operation)`: checked before the handler. `ClusterAction` also exempts from quotas.
+///
+/// The `serve` functions of the data plane are such pointers already, and check per item.
+macro_rules! serve {
+    ($(Nothing)? $(PerItem)?, $handle:path) => {
+        |state, ctx, body| respond(state, ctx, body, $handle)
     };
-    (PerItem, $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
-        $handle
-    };
-    (Cluster($operation:ident), $node:ident, $ctx:ident, $request:ident, $handle:expr) => {
-        match $node
-            .access($ctx)
-            .check(AclOperation::$operation, Resource::CLUSTER)
-        {
-            Ok(()) => {
-                if AclOperation::$operation == AclOperation::ClusterAction {
-                    $ctx.exempt_from_quotas();
-                }
-                $handle
-            }
-            Err(error) => $request.refuse(error),
+    (Cluster($operation:ident), $handle:path) => {
+        |state, ctx, body| {
+            respond_if_authorized(state, ctx, body, AclOperation::$operation, $handle)
         }
     };
 }
 
-/// Returns the function that serves an API, from this crate unless the table names another.
-macro_rules! handler {
-    ($module:ident in $owner:ident, $message:ident, PerItem) => {
-        $owner::handlers::$module
-    };
-    ($module:ident, $message:ident, $($permission:tt)+) => {
-        |node, ctx, body| respond!(node, ctx, body, |request: $message| {
-            authorized!($($permission)+, node, ctx, request, handlers::$module::handle(node, ctx, request).await)
-        })
-    };
+/// Every API that this broker serves, sorted by name.
+// A row has the request, its versions, the listeners that serve it, and its handler.
+#[rustfmt::skip]
+pub static SERVED: &[ServedApi] = &[
+    api::<AddOffsetsToTxnRequest>(0..=4,
+        Broker(data_plane::add_offsets_to_txn::serve)),
+    api::<AddPartitionsToTxnRequest>(0..=5,
+        Broker(data_plane::add_partitions_to_txn::serve)),
+    api::<AddRaftVoterRequest>(0..=1,
+        Both(serve!(Cluster(Alter), handlers::add_raft_voter::handle))),
+    api::<AllocateProducerIdsRequest>(0..=0,
+        Controller(serve!(Cluster(ClusterAction), handlers::allocate_producer_ids::handle))),
+    api::<AlterClientQuotasRequest>(0..=1,
+        Both(serve!(Cluster(AlterConfigs), handlers::alter_client_quotas::handle))),
+    api::<AlterConfigsRequest>(0..=2,
+        Both(serve!(PerItem, handlers::alter_configs::handle))),
+    api::<AlterPartitionRequest>(2..=3,
+        Controller(serve!(Cluster(ClusterAction), handlers::alter_partition::handle))),
+    api::<AlterPartitionReassignmentsRequest>(0..=1,
+        Both(serve!(Cluster(Alter), handlers::alter_partition_reassignments::handle))),
+    api::<AlterReplicaLogDirsRequest>(1..=2,
+        Broker(serve!(Cluster(Alter), handlers::alter_replica_log_dirs::handle))),
+    api::<AlterShareGroupOffsetsRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::alter_share_group_offsets::handle))),
+    api::<AlterUserScramCredentialsRequest>(0..=0,
+        Both(serve!(Cluster(Alter), handlers::alter_user_scram_credentials::handle))),
+    api::<ApiVersionsRequest>(0..=5,
+        Both(serve!(Nothing, data_plane::api_versions::handle))),
+    api::<AssignReplicasToDirsRequest>(0..=0,
+        Controller(serve!(Cluster(ClusterAction), handlers::assign_replicas_to_dirs::handle))),
+    api::<BeginQuorumEpochRequest>(0..=1,
+        Controller(serve!(Cluster(ClusterAction), handlers::begin_quorum_epoch::handle))),
+    api::<BrokerHeartbeatRequest>(0..=2,
+        Controller(serve!(Cluster(ClusterAction), handlers::broker_heartbeat::handle))),
+    api::<BrokerRegistrationRequest>(0..=4,
+        Controller(serve!(Cluster(ClusterAction), handlers::broker_registration::handle))),
+    api::<ConsumerGroupDescribeRequest>(0..=1,
+        Broker(serve!(PerItem, handlers::consumer_group_describe::handle))),
+    api::<ConsumerGroupHeartbeatRequest>(0..=1,
+        Broker(data_plane::consumer_group_heartbeat::serve)),
+    api::<ControllerRegistrationRequest>(0..=0,
+        Controller(serve!(Cluster(ClusterAction), handlers::controller_registration::handle))),
+    api::<CreateAclsRequest>(1..=3,
+        Both(serve!(Cluster(Alter), handlers::create_acls::handle))),
+    api::<CreateDelegationTokenRequest>(1..=3,
+        Both(serve!(PerItem, handlers::create_delegation_token::handle))),
+    api::<CreatePartitionsRequest>(0..=3,
+        Both(serve!(PerItem, handlers::create_partitions::handle))),
+    api::<CreateTopicsRequest>(2..=7,
+        Both(serve!(PerItem, handlers::create_topics::handle))),
+    api::<DeleteAclsRequest>(1..=3,
+        Both(serve!(Cluster(Alter), handlers::delete_acls::handle))),
+    api::<DeleteGroupsRequest>(0..=3,
+        Broker(serve!(PerItem, handlers::delete_groups::handle))),
+    api::<DeleteRecordsRequest>(0..=2,
+        Broker(serve!(PerItem, handlers::delete_records::handle))),
+    api::<DeleteShareGroupOffsetsRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::delete_share_group_offsets::handle))),
+    api::<DeleteShareGroupStateRequest>(0..=0,
+        Broker(serve!(Cluster(ClusterAction), handlers::delete_share_group_state::handle))),
+    api::<DeleteTopicsRequest>(1..=6,
+        Broker(serve!(PerItem, handlers::delete_topics::handle))),
+    api::<DeleteTopicsRequest>(1..=6,
+        Controller(serve!(PerItem, handlers::delete_topics_on_controller::handle))),
+    api::<DescribeAclsRequest>(1..=3,
+        Both(serve!(Cluster(Describe), handlers::describe_acls::handle))),
+    api::<DescribeClientQuotasRequest>(0..=1,
+        Broker(serve!(Cluster(DescribeConfigs), handlers::describe_client_quotas::handle))),
+    api::<DescribeClusterRequest>(0..=2,
+        Both(serve!(PerItem, handlers::describe_cluster::handle))),
+    api::<DescribeConfigsRequest>(1..=4,
+        Both(serve!(PerItem, handlers::describe_configs::handle))),
+    api::<DescribeDelegationTokenRequest>(1..=3,
+        Both(serve!(PerItem, handlers::describe_delegation_token::handle))),
+    api::<DescribeGroupsRequest>(0..=6,
+        Broker(serve!(PerItem, handlers::describe_groups::handle))),
+    api::<DescribeLogDirsRequest>(1..=5,
+        Broker(serve!(Cluster(Describe), handlers::describe_log_dirs::handle))),
+    api::<DescribeProducersRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::describe_producers::handle))),
+    api::<DescribeQuorumRequest>(0..=2,
+        Both(serve!(Cluster(Describe), handlers::describe_quorum::handle))),
+    api::<DescribeShareGroupOffsetsRequest>(0..=1,
+        Broker(serve!(PerItem, handlers::describe_share_group_offsets::handle))),
+    api::<DescribeTopicPartitionsRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::describe_topic_partitions::handle))),
+    api::<DescribeTransactionsRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::describe_transactions::handle))),
+    api::<DescribeUserScramCredentialsRequest>(0..=0,
+        Both(serve!(Cluster(Describe), handlers::describe_user_scram_credentials::handle))),
+    api::<ElectLeadersRequest>(0..=2,
+        Both(serve!(PerItem, handlers::elect_leaders::handle))),
+    api::<EndQuorumEpochRequest>(0..=1,
+        Controller(serve!(Cluster(ClusterAction), handlers::end_quorum_epoch::handle))),
+    api::<EndTxnRequest>(0..=5,
+        Broker(data_plane::end_txn::serve)),
+    api::<EnvelopeRequest>(0..=0,
+        Controller(serve!(Cluster(ClusterAction), handle_envelope))),
+    api::<ExpireDelegationTokenRequest>(1..=2,
+        Both(serve!(PerItem, handlers::expire_delegation_token::handle))),
+    api::<FetchRequest>(4..=18,
+        Broker(data_plane::fetch::serve)),
+    api::<FetchRequest>(4..=18,
+        Controller(serve!(Cluster(ClusterAction), handlers::fetch_metadata_log::handle))),
+    api::<FetchSnapshotRequest>(0..=1,
+        Controller(serve!(Cluster(ClusterAction), handlers::fetch_snapshot::handle))),
+    api::<FindCoordinatorRequest>(0..=6,
+        Broker(serve!(PerItem, handlers::find_coordinator::handle))),
+    api::<GetTelemetrySubscriptionsRequest>(0..=0,
+        Broker(serve!(Nothing, handlers::get_telemetry_subscriptions::handle))),
+    api::<HeartbeatRequest>(0..=4,
+        Broker(data_plane::heartbeat::serve)),
+    api::<IncrementalAlterConfigsRequest>(0..=1,
+        Both(serve!(PerItem, handlers::incremental_alter_configs::handle))),
+    api::<InitProducerIdRequest>(0..=5,
+        Broker(serve!(PerItem, handlers::init_producer_id::handle))),
+    api::<InitializeShareGroupStateRequest>(0..=0,
+        Broker(serve!(Cluster(ClusterAction), handlers::initialize_share_group_state::handle))),
+    api::<JoinGroupRequest>(0..=9,
+        Broker(serve!(PerItem, handlers::join_group::handle))),
+    api::<LeaveGroupRequest>(0..=5,
+        Broker(serve!(PerItem, handlers::leave_group::handle))),
+    api::<ListConfigResourcesRequest>(0..=1,
+        Broker(serve!(Cluster(DescribeConfigs), handlers::list_config_resources::handle))),
+    api::<ListGroupsRequest>(0..=5,
+        Broker(serve!(PerItem, handlers::list_groups::handle))),
+    api::<ListOffsetsRequest>(1..=11,
+        Broker(data_plane::list_offsets::serve)),
+    api::<ListPartitionReassignmentsRequest>(0..=0,
+        Both(serve!(Cluster(Describe), handlers::list_partition_reassignments::handle))),
+    api::<ListTransactionsRequest>(0..=2,
+        Broker(serve!(PerItem, handlers::list_transactions::handle))),
+    api::<MetadataRequest>(0..=13,
+        Broker(data_plane::metadata::serve)),
+    api::<OffsetCommitRequest>(2..=10,
+        Broker(data_plane::offset_commit::serve)),
+    api::<OffsetDeleteRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::offset_delete::handle))),
+    api::<OffsetFetchRequest>(1..=10,
+        Broker(serve!(PerItem, handlers::offset_fetch::handle))),
+    api::<OffsetForLeaderEpochRequest>(2..=4,
+        Broker(serve!(PerItem, handlers::offset_for_leader_epoch::handle))),
+    api::<ProduceRequest>(3..=13,
+        Broker(data_plane::produce::serve)),
+    api::<PushTelemetryRequest>(0..=0,
+        Broker(serve!(Nothing, handlers::push_telemetry::handle))),
+    api::<ReadShareGroupStateRequest>(0..=0,
+        Broker(serve!(Cluster(ClusterAction), handlers::read_share_group_state::handle))),
+    api::<ReadShareGroupStateSummaryRequest>(0..=1,
+        Broker(serve!(Cluster(ClusterAction), handlers::read_share_group_state_summary::handle))),
+    api::<RemoveRaftVoterRequest>(0..=0,
+        Both(serve!(Cluster(Alter), handlers::remove_raft_voter::handle))),
+    api::<RenewDelegationTokenRequest>(1..=2,
+        Both(serve!(PerItem, handlers::renew_delegation_token::handle))),
+    api::<SaslAuthenticateRequest>(0..=2,
+        Both(serve!(Nothing, handlers::sasl_authenticate::handle))),
+    api::<SaslHandshakeRequest>(0..=1,
+        Both(serve!(Nothing, handlers::sasl_handshake::handle))),
+    api::<ShareAcknowledgeRequest>(1..=2,
+        Broker(data_plane::share_acknowledge::serve)),
+    api::<ShareFetchRequest>(1..=2,
+        Broker(data_plane::share_fetch::serve)),
+    api::<ShareGroupDescribeRequest>(1..=1,
+        Broker(serve!(PerItem, handlers::share_group_describe::handle))),
+    api::<ShareGroupHeartbeatRequest>(1..=1,
+        Broker(serve!(PerItem, handlers::share_group_heartbeat::handle))),
+    api::<StreamsGroupDescribeRequest>(0..=1,
+        Broker(serve!(PerItem, handlers::streams_group_describe::handle))),
+    api::<StreamsGroupHeartbeatRequest>(0..=1,
+        Broker(serve!(PerItem, handlers::streams_group_heartbeat::handle))),
+    api::<StreamsGroupTopologyDescriptionUpdateRequest>(0..=0,
+        Broker(serve!(PerItem, handlers::streams_group_topology_description_update::handle))),
+    api::<SyncGroupRequest>(0..=5,
+        Broker(serve!(PerItem, handlers::sync_group::handle))),
+    api::<TxnOffsetCommitRequest>(0..=6,
+        Broker(data_plane::txn_offset_commit::serve)),
+    api::<UnregisterBrokerRequest>(0..=0,
+        Both(serve!(Cluster(Alter), handlers::unregister_broker::handle))),
+    api::<UnregisterControllerRequest>(0..=0,
+        Both(serve!(Cluster(Alter), handlers::unregister_controller::handle))),
+    api::<UpdateFeaturesRequest>(0..=2,
+        Both(serve!(Cluster(Alter), handlers::update_features::handle))),
+    api::<UpdateRaftVoterRequest>(0..=0,
+        Controller(serve!(Cluster(ClusterAction), handlers::update_raft_voter::handle))),
+    api::<VoteRequest>(0..=2,
+        Controller(serve!(Cluster(ClusterAction), handlers::vote::handle))),
+    api::<WriteShareGroupStateRequest>(0..=1,
+        Broker(serve!(Cluster(ClusterAction), handlers::write_share_group_state::handle))),
+    api::<WriteTxnMarkersRequest>(1..=2,
+        Broker(data_plane::write_txn_markers::serve)),
+];
+
+/// Returns the row for the API whose request is `R`.
+const fn api<R: Request>(versions: RangeInclusive<i16>, handler: Handler) -> ServedApi {
+    ServedApi {
+        api: R::API,
+        key: R::API.key(),
+        min: *versions.start(),
+        max: *versions.end(),
+        check: |body, version| R::decode(&mut Reader::new(body), version).map(drop),
+        handler,
+    }
 }
 
-/// Each line has the form
-/// `Name(Request): min..=max on listeners needs permission => handler module;`.
-macro_rules! served_apis {
-    ($($name:ident($message:ident): $min:literal..=$max:literal on $listeners:ident
-       needs $permission:ident $(($operation:ident))? => $module:ident $(in $owner:ident)?;)*) => {
-        /// Every API that this broker serves, sorted by name.
-        pub static SERVED: &[ServedApi] = &[$(ServedApi {
-            api: Api::$name,
-            key: Api::$name.key(),
-            min: $min,
-            max: $max,
-            check: |body, version| decode::<ottla_wire::protocol::messages::$message>(body, version).map(drop),
-            handler: Handler::$listeners(handler!($module $(in $owner)?, $message, $permission $(($operation))?)),
-        }),*];
-    };
+/// Like [`respond`], but refuses the request unless the client may do `operation` on the cluster.
+fn respond_if_authorized<'a, S: HandlerState, R: Refuse, F: Future<Output = R::Response> + Send>(
+    state: &'a S,
+    ctx: &'a RequestContext,
+    body: Bytes,
+    operation: AclOperation,
+    handle: impl FnOnce(&'a S, &'a RequestContext, R) -> F + Send + 'a,
+) -> ReplyFuture<'a> {
+    Box::pin(async move {
+        let request: R = decode_request(ctx, body)?;
+        let response = match authorize(state.node(), ctx, operation) {
+            Ok(()) => handle(state, ctx, request).await,
+            Err(error) => request.refuse(error),
+        };
+        finalize_response(response, state.node(), ctx)
+    })
 }
 
-served_apis! {
-    AddOffsetsToTxn(AddOffsetsToTxnRequest): 0..=4 on Broker needs PerItem => add_offsets_to_txn in ottla_data_plane;
-    AddPartitionsToTxn(AddPartitionsToTxnRequest): 0..=5 on Broker needs PerItem => add_partitions_to_txn in ottla_data_plane;
-    AddRaftVoter(AddRaftVoterRequest): 0..=1 on Both needs Cluster(Alter) => add_raft_voter;
-    AllocateProducerIds(AllocateProducerIdsRequest): 0..=0 on Controller needs Cluster(ClusterAction) => allocate_producer_ids;
-    AlterClientQuotas(AlterClientQuotasRequest): 0..=1 on Both needs Cluster(AlterConfigs) => alter_client_quotas;
-    AlterConfigs(AlterConfigsRequest): 0..=2 on Both needs PerItem => alter_configs;
-    AlterPartition(AlterPartitionRequest): 2..=3 on Controller needs Cluster(ClusterAction) => alter_partition;
-    AlterPartitionReassignments(AlterPartitionReassignmentsRequest): 0..=1 on Both needs Cluster(Alter) => alter_partition_reassignments;
-    AlterReplicaLogDirs(AlterReplicaLogDirsRequest): 1..=2 on Broker needs Cluster(Alter) => alter_replica_log_dirs;
-    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => alter_share_group_offsets;
-    AlterUserScramCredentials(AlterUserScramCredentialsRequest): 0..=0 on Both needs Cluster(Alter) => alter_user_scram_credentials;
-    ApiVersions(ApiVersionsRequest): 0..=5 on Both needs Nothing => api_versions;
-    AssignReplicasToDirs(AssignReplicasToDirsRequest): 0..=0 on Controller needs Cluster(ClusterAction) => assign_replicas_to_dirs;
-    BeginQuorumEpoch(BeginQuorumEpochRequest): 0..=1 on Controller needs Cluster(ClusterAction) => begin_quorum_epoch;
-    BrokerHeartbeat(BrokerHeartbeatRequest): 0..=2 on Controller needs Cluster(ClusterAction) => broker_heartbeat;
-    BrokerRegistration(BrokerRegistrationRequest): 0..=4 on Controller needs Cluster(ClusterAction) => broker_registration;
-    ConsumerGroupDescribe(ConsumerGroupDescribeRequest): 0..=1 on Broker needs PerItem => consumer_group_describe;
-    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest): 0..=1 on Broker needs PerItem => consumer_group_heartbeat in ottla_data_plane;
-    ControllerRegistration(ControllerRegistrationRequest): 0..=0 on Controller needs Cluster(ClusterAction) => controller_registration;
-    CreateAcls(CreateAclsRequest): 1..=3 on Both needs Cluster(Alter) => create_acls;
-    CreateDelegationToken(CreateDelegationTokenRequest): 1..=3 on Both needs PerItem => create_delegation_token;
-    CreatePartitions(CreatePartitionsRequest): 0..=3 on Both needs PerItem => create_partitions;
-    CreateTopics(CreateTopicsRequest): 2..=7 on Both needs PerItem => create_topics;
-    DeleteAcls(DeleteAclsRequest): 1..=3 on Both needs Cluster(Alter) => delete_acls;
-    DeleteGroups(DeleteGroupsRequest): 0..=3 on Broker needs PerItem => delete_groups;
-    DeleteRecords(DeleteRecordsRequest): 0..=2 on Broker needs PerItem => delete_records;
-    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => delete_share_group_offsets;
-    DeleteShareGroupState(DeleteShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => delete_share_group_state;
-    DeleteTopics(DeleteTopicsRequest): 1..=6 on Broker needs PerItem => delete_topics;
-    DeleteTopics(DeleteTopicsRequest): 1..=6 on Controller needs PerItem => delete_topics_on_controller;
-    DescribeAcls(DescribeAclsRequest): 1..=3 on Both needs Cluster(Describe) => describe_acls;
-    DescribeClientQuotas(DescribeClientQuotasRequest): 0..=1 on Broker needs Cluster(DescribeConfigs) => describe_client_quotas;
-    DescribeCluster(DescribeClusterRequest): 0..=2 on Both needs PerItem => describe_cluster;
-    DescribeConfigs(DescribeConfigsRequest): 1..=4 on Both needs PerItem => describe_configs;
-    DescribeDelegationToken(DescribeDelegationTokenRequest): 1..=3 on Both needs PerItem => describe_delegation_token;
-    DescribeGroups(DescribeGroupsRequest): 0..=6 on Broker needs PerItem => describe_groups;
-    DescribeLogDirs(DescribeLogDirsRequest): 1..=5 on Broker needs Cluster(Describe) => describe_log_dirs;
-    DescribeProducers(DescribeProducersRequest): 0..=0 on Broker needs PerItem => describe_producers;
-    DescribeQuorum(DescribeQuorumRequest): 0..=2 on Both needs Cluster(Describe) => describe_quorum;
-    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest): 0..=1 on Broker needs PerItem => describe_share_group_offsets;
-    DescribeTopicPartitions(DescribeTopicPartitionsRequest): 0..=0 on Broker needs PerItem => describe_topic_partitions;
-    DescribeTransactions(DescribeTransactionsRequest): 0..=0 on Broker needs PerItem => describe_transactions;
-    DescribeUserScramCredentials(DescribeUserScramCredentialsRequest): 0..=0 on Both needs Cluster(Describe) => describe_user_scram_credentials;
-    ElectLeaders(ElectLeadersRequest): 0..=2 on Both needs PerItem => elect_leaders;
-    EndQuorumEpoch(EndQuorumEpochRequest): 0..=1 on Controller needs Cluster(ClusterAction) => end_quorum_epoch;
-    EndTxn(EndTxnRequest): 0..=5 on Broker needs PerItem => end_txn in ottla_data_plane;
-    Envelope(EnvelopeRequest): 0..=0 on Controller needs Cluster(ClusterAction) => envelope;
-    ExpireDelegationToken(ExpireDelegationTokenRequest): 1..=2 on Both needs PerItem => expire_delegation_token;
-    Fetch(FetchRequest): 4..=18 on Broker needs PerItem => fetch in ottla_data_plane;
-    Fetch(FetchRequest): 4..=18 on Controller needs Cluster(ClusterAction) => fetch_metadata_log;
-    FetchSnapshot(FetchSnapshotRequest): 0..=1 on Controller needs Cluster(ClusterAction) => fetch_snapshot;
-    FindCoordinator(FindCoordinatorRequest): 0..=6 on Broker needs PerItem => find_coordinator;
-    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest): 0..=0 on Broker needs Nothing => get_telemetry_subscriptions;
-    Heartbeat(HeartbeatRequest): 0..=4 on Broker needs PerItem => heartbeat in ottla_data_plane;
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest): 0..=1 on Both needs PerItem => incremental_alter_configs;
-    InitProducerId(InitProducerIdRequest): 0..=5 on Broker needs PerItem => init_producer_id;
-    InitializeShareGroupState(InitializeShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => initialize_share_group_state;
-    JoinGroup(JoinGroupRequest): 0..=9 on Broker needs PerItem => join_group;
-    LeaveGroup(LeaveGroupRequest): 0..=5 on Broker needs PerItem => leave_group;
-    ListConfigResources(ListConfigResourcesRequest): 0..=1 on Broker needs Cluster(DescribeConfigs) => list_config_resources;
-    ListGroups(ListGroupsRequest): 0..=5 on Broker needs PerItem => list_groups;
-    ListOffsets(ListOffsetsRequest): 1..=11 on Broker needs PerItem => list_offsets in ottla_data_plane;
-    ListPartitionReassignments(ListPartitionReassignmentsRequest): 0..=0 on Both needs Cluster(Describe) => list_partition_reassignments;
-    ListTransactions(ListTransactionsRequest): 0..=2 on Broker needs PerItem => list_transactions;
-    Metadata(MetadataRequest): 0..=13 on Broker needs PerItem => metadata in ottla_data_plane;
-    OffsetCommit(OffsetCommitRequest): 2..=10 on Broker needs PerItem => offset_commit in ottla_data_plane;
-    OffsetDelete(OffsetDeleteRequest): 0..=0 on Broker needs PerItem => offset_delete;
-    OffsetFetch(OffsetFetchRequest): 1..=10 on Broker needs PerItem => offset_fetch;
-    OffsetForLeaderEpoch(OffsetForLeaderEpochRequest): 2..=4 on Broker needs PerItem => offset_for_leader_epoch;
-    Produce(ProduceRequest): 3..=13 on Broker needs PerItem => produce in ottla_data_plane;
-    PushTelemetry(PushTelemetryRequest): 0..=0 on Broker needs Nothing => push_telemetry;
-    ReadShareGroupState(ReadShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => read_share_group_state;
-    ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest): 0..=1 on Broker needs Cluster(ClusterAction) => read_share_group_state_summary;
-    RemoveRaftVoter(RemoveRaftVoterRequest): 0..=0 on Both needs Cluster(Alter) => remove_raft_voter;
-    RenewDelegationToken(RenewDelegationTokenRequest): 1..=2 on Both needs PerItem => renew_delegation_token;
-    SaslAuthenticate(SaslAuthenticateRequest): 0..=2 on Both needs Nothing => sasl_authenticate;
-    SaslHandshake(SaslHandshakeRequest): 0..=1 on Both needs Nothing => sasl_handshake;
-    ShareAcknowledge(ShareAcknowledgeRequest): 1..=2 on Broker needs PerItem => share_acknowledge in ottla_data_plane;
-    ShareFetch(ShareFetchRequest): 1..=2 on Broker needs PerItem => share_fetch in ottla_data_plane;
-    ShareGroupDescribe(ShareGroupDescribeRequest): 1..=1 on Broker needs PerItem => share_group_describe;
-    ShareGroupHeartbeat(ShareGroupHeartbeatRequest): 1..=1 on Broker needs PerItem => share_group_heartbeat;
-    StreamsGroupDescribe(StreamsGroupDescribeRequest): 0..=1 on Broker needs PerItem => streams_group_describe;
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest): 0..=1 on Broker needs PerItem => streams_group_heartbeat;
-    StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest): 0..=0 on Broker needs PerItem => streams_group_topology_description_update;
-    SyncGroup(SyncGroupRequest): 0..=5 on Broker needs PerItem => sync_group;
-    TxnOffsetCommit(TxnOffsetCommitRequest): 0..=6 on Broker needs PerItem => txn_offset_commit in ottla_data_plane;
-    UnregisterBroker(UnregisterBrokerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_broker;
-    UnregisterController(UnregisterControllerRequest): 0..=0 on Both needs Cluster(Alter) => unregister_controller;
-    UpdateFeatures(UpdateFeaturesRequest): 0..=2 on Both needs Cluster(Alter) => update_features;
-    UpdateRaftVoter(UpdateRaftVoterRequest): 0..=0 on Controller needs Cluster(ClusterAction) => update_raft_voter;
-    Vote(VoteRequest): 0..=2 on Controller needs Cluster(ClusterAction) => vote;
-    WriteShareGroupState(WriteShareGroupStateRequest): 0..=1 on Broker needs Cluster(ClusterAction) => write_share_group_state;
-    WriteTxnMarkers(WriteTxnMarkersRequest): 1..=2 on Broker needs PerItem => write_txn_markers in ottla_data_plane;
+fn authorize(node: &Node, ctx: &RequestContext, operation: AclOperation) -> Result<(), ErrorCode> {
+    node.access(ctx).check(operation, Resource::CLUSTER)?;
+    if operation == AclOperation::ClusterAction {
+        ctx.exempt_from_quotas();
+    }
+    Ok(())
+}
+
+/// An Envelope holds another request, so its handler is the only one that needs the table.
+fn handle_envelope(
+    node: &Node,
+    ctx: &RequestContext,
+    request: EnvelopeRequest,
+) -> impl Future<Output = EnvelopeResponse> + Send {
+    handlers::envelope::handle(node, apis_on(ListenerKind::Controller), ctx, request)
+}
+
+/// Returns the dispatcher for a listener of `role`.
+pub(crate) fn dispatcher(role: Role) -> Arc<Dispatcher> {
+    let apis = apis_on(role.listener_kind());
+    Arc::new(Dispatcher { role, apis })
 }
 
 pub(crate) fn apis_on(kind: ListenerKind) -> &'static ListenerApis {
@@ -176,6 +300,7 @@ pub(crate) fn apis_on(kind: ListenerKind) -> &'static ListenerApis {
         LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Broker));
     static CONTROLLER: LazyLock<ListenerApis> =
         LazyLock::new(|| ListenerApis::new(SERVED, ListenerKind::Controller));
+
     match kind {
         ListenerKind::Broker => &BROKER,
         ListenerKind::Controller => &CONTROLLER,
@@ -184,6 +309,8 @@ pub(crate) fn apis_on(kind: ListenerKind) -> &'static ListenerApis {
 
 #[cfg(test)]
 mod tests {
+    use ottla_wire::protocol::api_key::Api;
+
     use super::*;
 
     #[test]

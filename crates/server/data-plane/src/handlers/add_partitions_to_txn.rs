@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
 use ottla_server_common::concurrent::run_concurrently;
@@ -27,8 +28,13 @@ use ottla_wire::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToT
 
 use crate::access::Resource;
 use crate::context::Broker;
+use crate::respond::{ReplyFuture, respond};
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: AddPartitionsToTxnRequest,

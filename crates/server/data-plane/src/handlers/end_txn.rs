@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
 use ottla_coordinator::transaction::{EndTransaction, ProducerIdAndEpoch};
 use ottla_server_common::request_context::RequestContext;
@@ -18,8 +19,13 @@ use ottla_wire::protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 use crate::access::Resource;
 use crate::context::Broker;
+use crate::respond::{ReplyFuture, respond};
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: EndTxnRequest,

@@ -29,6 +29,7 @@ pub mod remote;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::leader::{FollowerFetch, Reader};
@@ -52,6 +53,7 @@ use crate::fetch_session::{
     FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey,
 };
 use crate::leader_endpoints;
+use crate::respond::{ReplyFuture, respond};
 
 /// The only `replica.selector.class` that does not always choose the leader.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -104,8 +106,12 @@ pub struct FetchLimits {
     place: Option<(String, Arc<str>)>,
 }
 
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
 /// Not an `async fn`, whose future would hold the whole request: thousands may wait at once.
-pub fn handle(
+fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: FetchRequest,

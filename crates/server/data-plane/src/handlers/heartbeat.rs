@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Read;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -10,8 +11,13 @@ use ottla_wire::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::access::Resource;
 use crate::context::Broker;
+use crate::respond::{ReplyFuture, respond};
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: HeartbeatRequest,

@@ -19,6 +19,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_log::storage::log::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP,
     LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, Log, MAX_TIMESTAMP, TimestampAndOffset,
@@ -40,6 +41,7 @@ use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::access::Resource;
 use crate::context::Broker;
 use crate::disk_wait::DiskWait;
+use crate::respond::{ReplyFuture, respond};
 
 const CONSUMER_REPLICA_ID: i32 = -1;
 
@@ -70,7 +72,11 @@ impl OffsetSearch {
     }
 }
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     mut request: ListOffsetsRequest,

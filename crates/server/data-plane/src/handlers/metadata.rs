@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
@@ -29,10 +30,15 @@ use ottla_wire::protocol::messages::{MetadataRequest, MetadataResponse};
 use crate::access::Resource;
 use crate::context::Broker;
 use crate::coordinators::auto_topic_creation;
+use crate::respond::{ReplyFuture, respond};
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: MetadataRequest,

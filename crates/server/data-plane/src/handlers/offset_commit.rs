@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use indexmap::IndexMap;
 use ottla_controller::refusal::Refuse;
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
@@ -26,11 +27,16 @@ use ottla_wire::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
+use crate::respond::{ReplyFuture, respond};
 
 /// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     mut request: OffsetCommitRequest,

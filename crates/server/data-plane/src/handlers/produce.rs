@@ -50,6 +50,7 @@ use crate::coordinators::transaction_verification::{self, TransactionSupport, Ve
 use crate::disk_wait::DiskWait;
 use crate::leader_endpoints;
 use crate::reply::OptionalResponse;
+use crate::respond::{ReplyFuture, respond};
 use crate::schema_validation::topic::{ProducedBatch, RETRIABLE_ERROR, Rejection};
 
 /// The client id that may write to internal topics.
@@ -168,7 +169,11 @@ struct PendingAck {
     leader_epoch: i32,
 }
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: ProduceRequest,

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_acknowledge_response::{
@@ -17,6 +18,7 @@ use ottla_wire::protocol::messages::{ShareAcknowledgeRequest, ShareAcknowledgeRe
 
 use crate::context::Broker;
 use crate::leader_endpoints;
+use crate::respond::{ReplyFuture, respond};
 use crate::share::acknowledgements::{self, AcknowledgementRules};
 use crate::share::{AcknowledgementBatch, FINAL_EPOCH};
 
@@ -27,7 +29,11 @@ fn error_response(error: ErrorCode) -> ShareAcknowledgeResponse {
     }
 }
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: ShareAcknowledgeRequest,

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Read;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -25,6 +26,7 @@ use ottla_wire::protocol::records::Records;
 use crate::access::Resource;
 use crate::context::Broker;
 use crate::leader_endpoints;
+use crate::respond::{ReplyFuture, respond};
 use crate::share::acknowledgements::{self, AcknowledgementRules};
 use crate::share::{
     AcknowledgementBatch, AcquireMode, FetchedPartition, SessionContext, SessionKey, ShareError,
@@ -38,7 +40,11 @@ fn error_response(error: ErrorCode) -> ShareFetchResponse {
     }
 }
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: ShareFetchRequest,

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use indexmap::IndexMap;
 use ottla_controller::refusal::Refuse;
 use ottla_coordinator::runtime::{TransactionalProducer, operation_error};
@@ -33,6 +34,7 @@ use super::offset_commit::find_readable_topic;
 use crate::access::Resource;
 use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport};
+use crate::respond::{ReplyFuture, respond};
 
 /// The sequence number for coordinator batches, whose sequences are not checked.
 const NO_SEQUENCE: i32 = -1;
@@ -40,7 +42,11 @@ const NO_SEQUENCE: i32 = -1;
 /// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     mut request: TxnOffsetCommitRequest,

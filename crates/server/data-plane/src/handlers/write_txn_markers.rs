@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_controller::refusal::Refuse;
 use ottla_coordinator::runtime::TransactionMarker;
 use ottla_server_common::request_context::RequestContext;
@@ -22,8 +23,13 @@ use ottla_wire::protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResp
 
 use crate::access::Resource;
 use crate::context::Broker;
+use crate::respond::{ReplyFuture, respond};
 
-pub(crate) async fn handle(
+pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
+    respond(broker, ctx, body, handle)
+}
+
+async fn handle(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
     request: WriteTxnMarkersRequest,

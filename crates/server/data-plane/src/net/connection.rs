@@ -26,18 +26,18 @@ use super::handshake;
 use super::login::{AuthFailure, Session};
 use super::socket::{ReadError, Socket, api_key};
 use crate::context::{Node, Role};
-use crate::dispatch::{self, DispatchError, ThrottledReply};
+use crate::dispatch::{DispatchError, Dispatcher, ThrottledReply};
 use crate::reply::Reply;
 
 /// Clears the broker's per-connection state on drop, even if the task is aborted or panics.
 struct CleanupGuard {
-    role: Role,
+    dispatcher: Arc<Dispatcher>,
     peer: Peer,
 }
 
 impl Drop for CleanupGuard {
     fn drop(&mut self) {
-        match &self.role {
+        match &self.dispatcher.role {
             Role::Broker(broker) => {
                 if let Some(instance) = self.peer.connection.telemetry_instance() {
                     broker.telemetry.forget(instance);
@@ -54,75 +54,94 @@ impl Drop for CleanupGuard {
 ///
 /// Not an `async fn`, whose future would store the arguments twice for each connection.
 pub fn serve(
-    role: Role,
+    dispatcher: Arc<Dispatcher>,
     stream: TcpStream,
     peer: Peer,
     held: impl Send + 'static,
 ) -> impl Future<Output = ()> + Send {
-    let mut socket = Socket::new(Transport::Plain(stream), role.node());
-    let mut shutdown = role.shutdown_signal();
-    let ended = CleanupGuard { role, peer };
+    let mut socket = Socket::new(Transport::Plain(stream), dispatcher.role.node());
+    let mut shutdown = dispatcher.role.shutdown_signal();
+    let cleanup = CleanupGuard { dispatcher, peer };
+
     async move {
         tokio::select! {
             biased;
             _ = shutdown.wait_for(is_stopping) => {}
-            () = serve_requests(&ended.role, &mut socket, &ended.peer, None) => {}
+            () = serve_requests(&cleanup.dispatcher, &mut socket, &cleanup.peer, None) => {}
         }
-        drop(ended);
+
+        drop(cleanup);
         drop(held);
     }
 }
 
 /// Runs the listener's TLS handshake and SASL authentication, then serves the connection.
 pub(crate) async fn serve_secured(
-    role: Role,
-    gate: Arc<ListenerSecurity>,
+    dispatcher: Arc<Dispatcher>,
+    security: Arc<ListenerSecurity>,
     stream: TcpStream,
     mut peer: Peer,
     held: impl Send + 'static,
 ) {
-    let mut shutdown = role.shutdown_signal();
+    let mut shutdown = dispatcher.role.shutdown_signal();
+
     let serving = async move {
+        // If one of several disks stalls, the broker closes its followers' connections through a
+        // duplicate of each socket. It must be made before the handshake takes the stream.
         let may_be_follower = |config: Arc<BrokerConfig>| {
             config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name
         };
-        let handle = if may_be_follower(role.node().config()) {
+        let handle = if may_be_follower(dispatcher.role.node().config()) {
             SocketHandle::duplicate_socket(&stream)
         } else {
             SocketHandle::None
         };
+
         // Boxed, so that the future's memory is freed after authentication.
-        match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
+        match Box::pin(handshake::authenticate(
+            &dispatcher,
+            &security,
+            stream,
+            &mut peer,
+        ))
+        .await
+        {
             Ok((mut socket, mut session)) => {
                 debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
                 socket.handle = handle;
-                let ended = CleanupGuard { role, peer };
+                let cleanup = CleanupGuard { dispatcher, peer };
                 serve_requests(
-                    &ended.role,
+                    &cleanup.dispatcher,
                     &mut socket,
-                    &ended.peer,
+                    &cleanup.peer,
                     session.as_deref_mut(),
                 )
                 .await;
             }
-            Err(failure) => reject_connection(role.node(), &peer, failure),
+            Err(failure) => reject_connection(dispatcher.role.node(), &peer, failure),
         }
     };
+
     tokio::select! {
         biased;
         _ = shutdown.wait_for(is_stopping) => {}
         () = Box::pin(serving) => {}
     }
+
     drop(held);
 }
 
+/// Reads and answers requests until the connection ends. `session` is set if the connection's SASL
+/// session expires.
 async fn serve_requests(
-    role: &Role,
+    dispatcher: &Dispatcher,
     socket: &mut Socket,
     peer: &Peer,
     mut session: Option<&mut Session>,
 ) {
-    let (node, address) = (role.node(), &peer.address);
+    let node = dispatcher.role.node();
+    let address = &peer.address;
+
     loop {
         let mut frame = match socket.read_frame().await {
             Ok(Some(frame)) => frame,
@@ -133,17 +152,20 @@ async fn serve_requests(
             }
             Err(error) => return warn_invalid_data(node, address, &error),
         };
+
         if let Some(session) = &mut session {
-            frame = match session.admit(role, socket, peer, frame).await {
+            frame = match session.admit(dispatcher, socket, peer, frame).await {
                 Ok(Some(frame)) => frame,
                 Ok(None) => continue,
                 Err(failure) => return reject_connection(node, peer, failure),
             };
         }
+
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
-        if let (Some(Api::Metadata | Api::FindCoordinator), Role::Broker(broker)) = (api_key, role)
+        if let Some(Api::Metadata | Api::FindCoordinator) = api_key
+            && let Role::Broker(broker) = &dispatcher.role
             && broker
                 .replicas
                 .host()
@@ -153,16 +175,21 @@ async fn serve_requests(
             return debug!(%address, "closing a connection, so that the client asks a broker with \
                                      current metadata");
         }
-        let (socket, session) = (&mut *socket, session.as_deref_mut());
+
+        // Reborrow, because the `async move` block would otherwise take both for good.
+        let socket = &mut *socket;
+        let session = session.as_deref_mut();
+
         // Boxed, so that an idle connection does not hold this large future.
         let answered = Box::pin(async move {
-            let mut work = pin!(dispatch::handle(role, peer, frame));
+            let mut work = pin!(dispatcher.handle(peer, frame));
             let outcome = pipeline::run_until_done_or_waiting(work.as_mut(), peer).await;
             match outcome {
-                Some(outcome) => respond(node, socket, peer, api_key, arrived, outcome).await,
+                Some(outcome) => send_reply(node, socket, peer, api_key, arrived, outcome).await,
+                // A produce request has appended its records, and waits for their acknowledgement.
                 None => {
                     Box::pin(pipeline::serve(
-                        role,
+                        dispatcher,
                         socket,
                         peer,
                         session,
@@ -175,6 +202,7 @@ async fn serve_requests(
         let Some(throttle_ms) = answered.await else {
             return;
         };
+
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");
             tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
@@ -183,7 +211,7 @@ async fn serve_requests(
 }
 
 /// Sends a reply. Returns the throttle time in milliseconds, or `None` to close the connection.
-async fn respond(
+async fn send_reply(
     node: &Node,
     socket: &mut Socket,
     peer: &Peer,
@@ -195,6 +223,7 @@ async fn respond(
     let ThrottledReply { reply, throttle_ms } = outcome
         .map_err(|error| warn_invalid_data(node, address, &error))
         .ok()?;
+
     match reply {
         Reply::Frame(frame) => {
             socket.register_if_follower(node, peer.connection.fetches_as_follower(), api_key);
@@ -204,6 +233,7 @@ async fn respond(
                 .await
                 .map_err(|error| debug!(%address, "writing a response failed: {error}"))
                 .ok()?;
+
             if let Some(api_key) = api_key {
                 let throttle = Duration::from_millis(u64::from(throttle_ms));
                 node.metrics.requests.sent(
@@ -220,6 +250,7 @@ async fn respond(
             return None;
         }
     }
+
     Some(throttle_ms)
 }
 
@@ -236,11 +267,12 @@ fn reject_connection(node: &Node, peer: &Peer, failure: AuthFailure) {
     }
 }
 
+/// Logs why a connection is closed. Warnings are rate-limited, because any client can cause them.
 fn warn_invalid_data(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
     match node.warning_limiter.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),
-        Some(silenced) => warn!(
-            "closing the connection from {address}: {error} ({silenced} more were closed since the \
+        Some(suppressed) => warn!(
+            "closing the connection from {address}: {error} ({suppressed} more were closed since the \
              last warnings)"
         ),
         None => debug!("closing the connection from {address}: {error}"),

@@ -15,65 +15,70 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::login::{AuthFailure, Login, Session};
 use super::socket::Socket;
-use crate::context::Role;
+use crate::dispatch::Dispatcher;
 
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE_RECORD_TYPE: u8 = 0x16;
 
 /// Sets the principal of `peer`. Returns the socket, and the SASL session if it expires.
 pub(super) async fn authenticate(
-    role: &Role,
-    gate: &Arc<ListenerSecurity>,
+    dispatcher: &Dispatcher,
+    security: &Arc<ListenerSecurity>,
     stream: TcpStream,
     peer: &mut Peer,
 ) -> Result<(Socket, Option<Box<Session>>), AuthFailure> {
-    let deadline = Instant::now() + gate.time_limit;
-    let transport = accept_tls(gate, stream, peer, deadline)
+    let deadline = Instant::now() + security.time_limit;
+    let transport = accept_tls(security, stream, peer, deadline)
         .await
-        .inspect_err(|failure| failure.count(gate, AuthOutcome::Refused, ""))?;
-    let mut socket = Socket::new(transport, role.node());
-    if gate.sasl.is_none() {
-        gate.count(AuthOutcome::Authenticated, "");
+        .inspect_err(|failure| failure.count(security, AuthOutcome::Refused, ""))?;
+
+    let mut socket = Socket::new(transport, dispatcher.role.node());
+    if security.sasl.is_none() {
+        security.count(AuthOutcome::Authenticated, "");
         return Ok((socket, None));
     }
-    let (login, session) = Login::new(role, gate, &mut socket, peer)
-        .first(gate.tls.is_none().then_some(deadline))
+
+    let (login, session) = Login::new(dispatcher, security, &mut socket, peer)
+        .first(security.tls.is_none().then_some(deadline))
         .await?;
-    (peer.principal, peer.token_authenticated) =
-        (Arc::new(login.principal), login.token_authenticated);
+    peer.principal = Arc::new(login.principal);
+    peer.token_authenticated = login.token_authenticated;
     Ok((socket, session.map(Box::new)))
 }
 
 async fn accept_tls(
-    gate: &ListenerSecurity,
+    security: &ListenerSecurity,
     stream: TcpStream,
     peer: &mut Peer,
     deadline: Instant,
 ) -> Result<Transport, AuthFailure> {
-    let Some(tls) = &gate.tls else {
+    let Some(tls) = &security.tls else {
         return Ok(Transport::Plain(stream));
     };
+
     let mut first = [0];
     // Health checks connect without sending data, so do not log a warning.
     let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else {
         return Err(AuthFailure::Disconnected);
     };
+
     let time_left = deadline.saturating_duration_since(Instant::now());
-    gate.yield_before_handshake().await;
+    security.yield_before_handshake().await;
     let accepted = timeout(
-        gate.step_limit,
+        security.step_limit,
         Box::pin(TlsStream::accept_within(stream, tls, time_left)),
     )
     .await;
-    let late = |limit| {
+
+    let timed_out = |limit| {
         AuthFailure::refused(format!(
             "the client has not finished its TLS handshake within {limit:?}"
         ))
     };
-    let stream = match accepted.map_err(|_| late(gate.step_limit))? {
+    let stream = match accepted.map_err(|_| timed_out(security.step_limit))? {
         Ok(stream) => stream,
         Err((error, _)) if error.kind() == ErrorKind::TimedOut => {
-            return Err(late(gate.time_limit));
+            return Err(timed_out(security.time_limit));
         }
         Err((error, _still_open)) => {
             let reason = match transport::tls_error(&error) {
@@ -81,7 +86,7 @@ async fn accept_tls(
                     format!(
                         "this port speaks TLS, but the client does not (is security.protocol={} \
                          set in the client?)",
-                        gate.protocol
+                        security.protocol
                     )
                 }
                 Some(error) => format!("the TLS handshake failed: {}", tls.explain(error)),
@@ -89,11 +94,12 @@ async fn accept_tls(
                          certificate?)"
                     .to_owned(),
             };
-            sleep(gate.failure_delay).await;
+            sleep(security.failure_delay).await;
             return Err(AuthFailure::refused(reason));
         }
     };
-    if gate.sasl.is_none() {
+
+    if security.sasl.is_none() {
         peer.principal = Arc::new(stream.principal(tls).map_err(AuthFailure::refused)?);
     }
     Ok(Transport::Tls(stream))

@@ -21,7 +21,8 @@ use tracing::{debug, error, info, warn};
 
 use super::connection;
 use super::open_connections::OpenConnections;
-use crate::context::{Node, Role};
+use crate::context::Node;
+use crate::dispatch::Dispatcher;
 use crate::quota::Quotas;
 use crate::quota::connections::{Admission, ConnectionLimits, Connections};
 
@@ -36,8 +37,9 @@ pub struct ConnectionLimiter {
     quotas: Arc<Quotas>,
     configs: Arc<DynamicConfig>,
     /// The broker config that the current limits were read from.
-    known: Mutex<Weak<BrokerConfig>>,
-    left: Notify,
+    applied_config: Mutex<Weak<BrokerConfig>>,
+    /// Notified when a connection closes.
+    slot_freed: Notify,
     open: OpenConnections,
 }
 
@@ -46,104 +48,108 @@ impl ConnectionLimiter {
         Arc::new(ConnectionLimiter {
             quotas,
             configs,
-            known: Mutex::default(),
-            left: Notify::new(),
+            applied_config: Mutex::default(),
+            slot_freed: Notify::new(),
             open: OpenConnections::default(),
         })
     }
 
+    /// Locks the connection counts, and updates their limits if the broker config has changed.
     fn connections(&self) -> MutexGuard<'_, Connections> {
         let current = self.configs.current();
-        let mut known = self.known.lock();
+        let mut applied_config = self.applied_config.lock();
         let mut connections = self.quotas.connections.lock();
-        if known.as_ptr() != Arc::as_ptr(&current) {
+
+        if applied_config.as_ptr() != Arc::as_ptr(&current) {
             connections.update_limits(ConnectionLimits::from_config(&current));
-            *known = Arc::downgrade(&current);
+            *applied_config = Arc::downgrade(&current);
         }
+
         connections
     }
 
     /// Waits until `listener` is below its connection limit.
-    async fn room(&self, listener: &str) {
+    async fn wait_for_room(&self, listener: &str) {
         loop {
-            let left = self.left.notified();
+            let slot_freed = self.slot_freed.notified();
             if self.connections().has_room(listener) {
                 return;
             }
-            let _ = tokio::time::timeout(LIMIT_RECHECK_INTERVAL, left).await;
+            let _ = tokio::time::timeout(LIMIT_RECHECK_INTERVAL, slot_freed).await;
         }
     }
 }
 
 /// Closes connections above `max.connections`, which may be lowered, until the node shuts down.
-pub async fn close_excess_connections(node: Arc<Node>, admissions: Arc<ConnectionLimiter>) {
+pub async fn close_excess_connections(node: Arc<Node>, limiter: Arc<ConnectionLimiter>) {
     let mut shutdown = node.quorum_ended.subscribe();
     while tokio::time::timeout(LIMIT_RECHECK_INTERVAL, wait_for_shutdown(&mut shutdown))
         .await
         .is_err()
     {
-        let (excess, protected) = admissions.connections().excess();
+        let (excess, protected) = limiter.connections().excess();
         if excess > 0 {
-            admissions
-                .open
-                .close_least_recently_used(excess, |listener| {
-                    protected.as_deref() != Some(listener)
-                });
+            limiter.open.close_least_recently_used(excess, |listener| {
+                protected.as_deref() != Some(listener)
+            });
         }
     }
 }
 
 /// Counts one connection towards the limits until it is dropped.
 struct ConnectionSlot {
-    admissions: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
     listener: Arc<str>,
     ip: IpAddr,
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.admissions.connections().left(&self.listener, self.ip);
-        self.admissions.left.notify_waiters();
+        self.limiter.connections().left(&self.listener, self.ip);
+        self.limiter.slot_freed.notify_waiters();
     }
 }
 
-/// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
-/// The task ends when the last connection has closed.
+/// Accepts the connections of one listener and serves them, until the node shuts down. The task
+/// ends when the last connection has closed.
 // An `async fn` would compile the connections in the caller's crate, which is optimized for size.
 pub fn accept(
-    role: Role,
+    dispatcher: Arc<Dispatcher>,
     listener: TcpListener,
     name: Arc<str>,
-    gate: Option<Arc<ListenerSecurity>>,
-    admissions: Arc<ConnectionLimiter>,
+    security: Option<Arc<ListenerSecurity>>,
+    limiter: Arc<ConnectionLimiter>,
 ) -> Task<()> {
-    boxed(accept_loop(role, listener, name, gate, admissions))
+    boxed(accept_loop(dispatcher, listener, name, security, limiter))
 }
 
 async fn accept_loop(
-    role: Role,
+    dispatcher: Arc<Dispatcher>,
     listener: TcpListener,
     name: Arc<str>,
-    gate: Option<Arc<ListenerSecurity>>,
-    admissions: Arc<ConnectionLimiter>,
+    security: Option<Arc<ListenerSecurity>>,
+    limiter: Arc<ConnectionLimiter>,
 ) {
-    let (kind, node) = (role.listener_kind(), role.node());
+    let role = &dispatcher.role;
     let principal = Arc::new(Principal::anonymous());
-    let stranger = |address| Peer {
+    let anonymous_peer = |address| Peer {
         address,
         listener_name: Arc::clone(&name),
-        listener_kind: kind,
-        served_apis: &(node.apis_on)(kind).versions,
+        listener_kind: role.listener_kind(),
+        served_apis: &dispatcher.apis.versions,
         principal: Arc::clone(&principal),
-        security_protocol: gate
+        security_protocol: security
             .as_ref()
-            .map_or(SecurityProtocol::Plaintext, |gate| gate.protocol),
+            .map_or(SecurityProtocol::Plaintext, |security| security.protocol),
         token_authenticated: false,
         connection: Arc::default(),
     };
-    let listener_metrics = node.metrics.listener(&name);
+
+    let listener_metrics = role.node().metrics.listener(&name);
     let mut shutdown = role.shutdown_signal();
+
     let mut connections = JoinSet::new();
+
     loop {
         tokio::select! {
             biased;
@@ -155,29 +161,36 @@ async fn accept_loop(
                     error!("a connection's task failed: {failure}");
                 }
             }
-            accepted = accept_next(&listener, &name, &admissions) => {
+            accepted = accept_next(&listener, &name, &limiter) => {
                 let Some((stream, address)) = accepted else { continue };
                 let mut stop = role.shutdown_signal();
                 let admission = tokio::select! {
                     biased;
                     () = wait_for_shutdown(&mut stop) => break,
-                    admission = admit(&admissions, &name, address.ip()) => admission,
+                    admission = admit(&limiter, &name, address.ip()) => admission,
                 };
+
                 match admission {
-                    Ok(place) => {
-                        let (peer, held) = (stranger(address), (place, listener_metrics.opened()));
+                    Ok(slot) => {
+                        let peer = anonymous_peer(address);
+                        let held = (slot, listener_metrics.opened());
                         let facts = Arc::clone(&peer.connection);
-                        let task = match gate.clone() {
-                            None => connections.spawn(boxed(connection::serve(role.clone(), stream, peer, held))),
-                            Some(gate) => connections.spawn(boxed(connection::serve_secured(role.clone(), gate, stream, peer, held))),
+                        let dispatcher = Arc::clone(&dispatcher);
+
+                        let task = match security.clone() {
+                            None => boxed(connection::serve(dispatcher, stream, peer, held)),
+                            Some(security) => boxed(connection::serve_secured(
+                                dispatcher, security, stream, peer, held,
+                            )),
                         };
-                        admissions.open.add(&name, &facts, task);
+                        limiter.open.add(&name, &facts, connections.spawn(task));
                     }
                     Err(Admission::Throttled { ms }) => {
                         debug!("closing the connection from {address} in {ms} ms: per-IP \
                                 connection rate exceeded");
                         connections.spawn(async move {
-                            let _ = tokio::time::timeout(Duration::from_millis(u64::from(ms)), wait_for_shutdown(&mut stop)).await;
+                            let delay = Duration::from_millis(u64::from(ms));
+                            let _ = tokio::time::timeout(delay, wait_for_shutdown(&mut stop)).await;
                             drop(stream);
                         });
                     }
@@ -190,6 +203,8 @@ async fn accept_loop(
             }
         }
     }
+
+    // Close the port first, and then wait for the open connections to end.
     drop(listener);
     while connections.join_next().await.is_some() {}
 }
@@ -203,9 +218,10 @@ pub async fn wait_for_shutdown(shutdown: &mut watch::Receiver<bool>) {
 async fn accept_next(
     listener: &TcpListener,
     name: &str,
-    admissions: &ConnectionLimiter,
+    limiter: &ConnectionLimiter,
 ) -> Option<(TcpStream, SocketAddr)> {
-    admissions.room(name).await;
+    limiter.wait_for_room(name).await;
+
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
             // Reserve file descriptors for log segments: a failed open takes a directory offline.
@@ -233,30 +249,30 @@ async fn accept_next(
 
 /// Admits a new connection after any rate-limit delay, or returns why it is rejected.
 async fn admit(
-    admissions: &Arc<ConnectionLimiter>,
+    limiter: &Arc<ConnectionLimiter>,
     name: &Arc<str>,
     ip: IpAddr,
 ) -> Result<ConnectionSlot, Admission> {
-    let pause_ms = admissions
-        .connections()
-        .arrived(name, admissions.quotas.now_ms());
+    let pause_ms = limiter.connections().arrived(name, limiter.quotas.now_ms());
+
     if pause_ms > 0 {
         tokio::time::sleep(Duration::from_millis(u64::from(pause_ms))).await;
     }
+
     loop {
-        let admission = admissions
+        let admission = limiter
             .connections()
-            .admit(name, ip, admissions.quotas.now_ms());
+            .admit(name, ip, limiter.quotas.now_ms());
         match admission {
             Admission::Admitted => {
                 return Ok(ConnectionSlot {
-                    admissions: Arc::clone(admissions),
+                    limiter: Arc::clone(limiter),
                     listener: Arc::clone(name),
                     ip,
                 });
             }
             // Another listener took the last connection slot.
-            Admission::Full => admissions.room(name).await,
+            Admission::Full => limiter.wait_for_room(name).await,
             refusal => return Err(refusal),
         }
     }

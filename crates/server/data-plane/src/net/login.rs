@@ -26,8 +26,7 @@ use ottla_wire::protocol::messages::{
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::socket::{ReadError, Socket, api_key};
-use crate::context::Role;
-use crate::dispatch;
+use crate::dispatch::Dispatcher;
 use crate::reply::Reply;
 
 /// The maximum number of ApiVersions requests before authentication. Negotiation may take several.
@@ -57,19 +56,19 @@ impl AuthFailure {
 
     pub(super) fn count(
         &self,
-        gate: &ListenerSecurity,
+        security: &ListenerSecurity,
         outcome: AuthOutcome,
         mechanism: &'static str,
     ) {
         if matches!(self, AuthFailure::Refused { .. }) {
-            gate.count(outcome, mechanism);
+            security.count(outcome, mechanism);
         }
     }
 }
 
 /// A SASL session that expires unless the client re-authenticates.
 pub(super) struct Session {
-    gate: Arc<ListenerSecurity>,
+    security: Arc<ListenerSecurity>,
     mechanism: &'static str,
     /// When the session expires, or `None` if the last re-authentication set no expiry.
     ends_at: Option<Instant>,
@@ -80,7 +79,7 @@ impl Session {
     /// Returns the request for dispatch, or `None` if it started a re-authentication.
     pub(super) async fn admit(
         &mut self,
-        role: &Role,
+        dispatcher: &Dispatcher,
         socket: &mut Socket,
         peer: &Peer,
         request: Bytes,
@@ -95,13 +94,14 @@ impl Session {
                 .is_none_or(|last| now - last >= RENEWAL_INTERVAL)
         {
             self.renewed_at = Some(now);
-            self.ends_at =
-                Box::pin(Login::new(role, &self.gate, socket, peer).renew(self.mechanism, request))
-                    .await?;
+            self.ends_at = Box::pin(
+                Login::new(dispatcher, &self.security, socket, peer).renew(self.mechanism, request),
+            )
+            .await?;
             return Ok(None);
         }
         if now > ends_at {
-            self.gate.count(AuthOutcome::Expired, self.mechanism);
+            self.security.count(AuthOutcome::Expired, self.mechanism);
             return Err(AuthFailure::refused(format!(
                 "the session of {:?} has ended, and it has not logged in again",
                 peer.principal.name
@@ -113,8 +113,8 @@ impl Session {
 
 /// The state of a SASL authentication in progress.
 pub(super) struct Login<'a> {
-    role: &'a Role,
-    gate: &'a Arc<ListenerSecurity>,
+    dispatcher: &'a Dispatcher,
+    security: &'a Arc<ListenerSecurity>,
     socket: &'a mut Socket,
     peer: &'a Peer,
     /// Empty until the client has chosen a mechanism.
@@ -128,14 +128,14 @@ type AuthenticatedLogin = (sasl::Login, Option<Instant>);
 
 impl<'a> Login<'a> {
     pub(super) fn new(
-        role: &'a Role,
-        gate: &'a Arc<ListenerSecurity>,
+        dispatcher: &'a Dispatcher,
+        security: &'a Arc<ListenerSecurity>,
         socket: &'a mut Socket,
         peer: &'a Peer,
     ) -> Login<'a> {
         Login {
-            role,
-            gate,
+            dispatcher,
+            security,
             socket,
             peer,
             mechanism: "",
@@ -149,7 +149,7 @@ impl<'a> Login<'a> {
         mut self,
         deadline: Option<Instant>,
     ) -> Result<(sasl::Login, Option<Session>), AuthFailure> {
-        let gate = self.gate;
+        let security = self.security;
         let request = match deadline {
             Some(deadline) => timeout_at(deadline, self.read())
                 .await
@@ -167,7 +167,7 @@ impl<'a> Login<'a> {
         Ok((
             login,
             ends_at.map(|_| Session {
-                gate: Arc::clone(gate),
+                security: Arc::clone(security),
                 mechanism: self.mechanism,
                 ends_at,
                 renewed_at: None,
@@ -200,11 +200,11 @@ impl<'a> Login<'a> {
         refused: AuthOutcome,
     ) -> Result<AuthenticatedLogin, AuthFailure> {
         match &mut result {
-            Ok(_) => self.gate.count(accepted, self.mechanism),
+            Ok(_) => self.security.count(accepted, self.mechanism),
             Err(AuthFailure::Disconnected) => {}
             Err(AuthFailure::Refused { response, .. }) => {
-                self.gate.count(refused, self.mechanism);
-                sleep(self.gate.failure_delay).await;
+                self.security.count(refused, self.mechanism);
+                sleep(self.security.failure_delay).await;
                 if let Some(response) = response.take() {
                     let _ = self.write(response).await;
                 }
@@ -219,7 +219,9 @@ impl<'a> Login<'a> {
             if api_key(&request) != Some(Api::ApiVersions) {
                 break;
             }
-            if let Reply::Frame(response) = dispatch::handle(self.role, self.peer, request)
+            if let Reply::Frame(response) = self
+                .dispatcher
+                .handle(self.peer, request)
                 .await
                 .map_err(AuthFailure::refused)?
                 .reply
@@ -235,7 +237,7 @@ impl<'a> Login<'a> {
         let (header, request) = self.decode::<SaslHandshakeRequest>(handshake)?;
         let mut exchange = self.choose_mechanism(&header, &request.mechanism).await?;
         let is_bare = header.request_api_version == 0;
-        let node = self.role.node();
+        let node = self.dispatcher.role.node();
         loop {
             let (framing, message) =
                 match (self.read_message(is_bare).await, exchange.pending_refusal()) {
@@ -246,7 +248,7 @@ impl<'a> Login<'a> {
                 };
             if self.mechanism == "PLAIN" {
                 // Checking a password against a SCRAM credential costs more than a TLS handshake.
-                self.gate.yield_before_handshake().await;
+                self.security.yield_before_handshake().await;
             }
             let now_ms = node.clock.now_ms();
             let step = exchange.step(&message, &node.authentication.users(node.image()), now_ms);
@@ -254,7 +256,7 @@ impl<'a> Login<'a> {
                 Step::Challenge(challenge) => self.write(framing.reply(challenge, 0)?).await?,
                 Step::Refused(refusal) => return Err(self.refuse(&framing, refusal)),
                 Step::Done { reply, login } => {
-                    let lifetime_ms = self.gate.session_lifetime_ms(
+                    let lifetime_ms = self.security.session_lifetime_ms(
                         self.mechanism,
                         login.expires_at_ms.map(|at| at.saturating_sub(now_ms)),
                     );
@@ -278,7 +280,7 @@ impl<'a> Login<'a> {
         header: &RequestHeader,
         wanted: &str,
     ) -> Result<ServerExchange, AuthFailure> {
-        let offered = self.gate.mechanisms();
+        let offered = self.security.mechanisms();
         let response = |code: ErrorCode| {
             let mechanisms = offered.iter().map(ToString::to_string).collect();
             encode::<SaslHandshakeRequest>(
@@ -293,7 +295,7 @@ impl<'a> Login<'a> {
         let chosen = offered
             .iter()
             .find(|name| **name == wanted)
-            .and_then(|name| Some((name, self.gate.sasl.as_ref()?.begin(name)?)));
+            .and_then(|name| Some((name, self.security.sasl.as_ref()?.begin(name)?)));
         let Some((mechanism, exchange)) = chosen else {
             let wanted: String = wanted.chars().take(MAX_MECHANISM_NAME_CHARS).collect();
             let reason = format!(
@@ -370,7 +372,7 @@ impl<'a> Login<'a> {
         if key != Some(R::API) {
             let (name, protocol) = (
                 key.map_or("an unknown request", Api::name),
-                self.gate.protocol,
+                self.security.protocol,
             );
             return Err(AuthFailure::refused(format!(
                 "{name} came before the login (is security.protocol={protocol} set in the client?)"
@@ -387,7 +389,7 @@ impl<'a> Login<'a> {
     async fn read(&mut self) -> Result<Bytes, AuthFailure> {
         match self
             .socket
-            .read_login_frame(self.gate.max_login_bytes)
+            .read_login_frame(self.security.max_login_bytes)
             .await
         {
             Ok(Some(frame)) => Ok(frame),

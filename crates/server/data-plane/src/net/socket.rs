@@ -34,7 +34,8 @@ const UNRESERVED_BYTES: usize = 4 * 1024;
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 
 thread_local! {
-    static FIRST_READ: RefCell<[u8; FIRST_READ_BYTES]> = const { RefCell::new([0; FIRST_READ_BYTES]) };
+    static FIRST_READ: RefCell<[u8; FIRST_READ_BYTES]> =
+        const { RefCell::new([0; FIRST_READ_BYTES]) };
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +45,7 @@ pub(crate) enum ReadError {
     #[error("no data received for {0:?}")]
     Idle(Duration),
     #[error("the connection ended within a request ({arrived} of {expected} bytes)")]
-    Torn { arrived: usize, expected: usize },
+    Truncated { arrived: usize, expected: usize },
     #[error("a request of {size} bytes is larger than socket.request.max.bytes={limit}")]
     TooLarge { size: i32, limit: i32 },
     #[error("{0}")]
@@ -62,25 +63,22 @@ pub(crate) struct Socket {
     /// The idle timeout for both reads and writes.
     idle: Duration,
     /// The idle timer. To avoid a timer update per request, it is re-armed only when it fires.
-    alarm: Pin<Box<Sleep>>,
+    idle_timer: Pin<Box<Sleep>>,
     pub(super) handle: SocketHandle,
 }
 
 impl Socket {
     pub(crate) fn new(stream: Transport, node: &Node) -> Socket {
         let config = node.config();
-        let (max_request_bytes, idle, memory) = (
-            config.socket_request_max_bytes,
-            connections_max_idle(&config),
-            node.request_memory.clone(),
-        );
+        let idle = connections_max_idle(&config);
+
         Socket {
             stream,
             buffer: BytesMut::new(),
-            max_request_bytes,
-            memory,
+            max_request_bytes: config.socket_request_max_bytes,
+            memory: node.request_memory.clone(),
             idle,
-            alarm: Box::pin(tokio::time::sleep(idle)),
+            idle_timer: Box::pin(tokio::time::sleep(idle)),
             handle: SocketHandle::None,
         }
     }
@@ -101,9 +99,11 @@ impl Socket {
     /// Returns the next frame if its API is `api_key`. Otherwise, or on error, returns `None` and
     /// leaves the frame or error for [`Socket::read_frame`]. Cancellation safe.
     pub(super) async fn read_frame_if_api(&mut self, api_key: Api) -> Option<Bytes> {
+        // A frame starts with four bytes of length and two bytes of API key.
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
         }
+
         if self.buffer[4..6] == api_key.code().to_be_bytes() {
             self.read_frame().await.ok()?
         } else {
@@ -111,6 +111,7 @@ impl Socket {
         }
     }
 
+    /// Reads a frame whose declared length is at most `limit`.
     async fn read_up_to(
         &mut self,
         limit: i32,
@@ -120,13 +121,14 @@ impl Socket {
             if self.read_first().await? == 0 {
                 return match self.buffer.len() {
                     0 => Ok(None),
-                    arrived => Err(ReadError::Torn {
+                    arrived => Err(ReadError::Truncated {
                         arrived,
                         expected: 4,
                     }),
                 };
             }
         }
+
         let prefix = [
             self.buffer[0],
             self.buffer[1],
@@ -140,22 +142,25 @@ impl Socket {
                 None => ReadError::TooLarge { size, limit },
             });
         }
+
         let end = 4 + size as usize;
         let reserved = match &self.memory {
             Some(memory) if reserves_memory && self.buffer.len() < end => memory.reserve(end).await,
             _ => None,
         };
+
         while self.buffer.len() < end {
             let missing = end - self.buffer.len();
             // Overallocating is cheap: memory that is never written is not resident.
-            let ahead = self.buffer.len().max(READ_AHEAD_BYTES);
-            if self.read_more(missing.min(ahead)).await? == 0 {
-                return Err(ReadError::Torn {
+            let read_ahead = self.buffer.len().max(READ_AHEAD_BYTES);
+            if self.read_more(missing.min(read_ahead)).await? == 0 {
+                return Err(ReadError::Truncated {
                     arrived: self.buffer.len(),
                     expected: end,
                 });
             }
         }
+
         // If nothing follows, take the whole buffer, so that an idle connection holds none.
         let mut frame = if self.buffer.len() == end {
             std::mem::take(&mut self.buffer)
@@ -164,6 +169,7 @@ impl Socket {
         };
         frame.advance(4);
         let frame = frame.freeze();
+
         Ok(Some(match reserved {
             // Produce records borrow from the frame, so it keeps the reservation. Other requests
             // are copied when decoded and release the reservation, as in Kafka.
@@ -180,30 +186,33 @@ impl Socket {
             stream,
             buffer,
             idle,
-            alarm,
+            idle_timer,
             memory,
             ..
         } = self;
-        let room = if memory.is_some() {
+        let max_bytes = if memory.is_some() {
             UNRESERVED_BYTES
         } else {
             FIRST_READ_BYTES
         };
+
         let read = std::future::poll_fn(|context| {
             FIRST_READ.with_borrow_mut(|first| {
-                let mut first = ReadBuf::new(&mut first[..room]);
+                let mut first = ReadBuf::new(&mut first[..max_bytes]);
                 ready!(Pin::new(&mut *stream).poll_read(context, &mut first))?;
                 buffer.extend_from_slice(first.filled());
                 Ok(first.filled().len()).into()
             })
         });
-        with_idle_timeout(alarm, *idle, read).await
+
+        with_idle_timeout(idle_timer, *idle, read).await
     }
 
-    async fn read_more(&mut self, room: usize) -> Result<usize, ReadError> {
-        self.buffer.reserve(room);
+    /// Reads into the connection's buffer, after making room for at least `additional` bytes.
+    async fn read_more(&mut self, additional: usize) -> Result<usize, ReadError> {
+        self.buffer.reserve(additional);
         with_idle_timeout(
-            &mut self.alarm,
+            &mut self.idle_timer,
             self.idle,
             self.stream.read_buf(&mut self.buffer),
         )
@@ -257,21 +266,26 @@ pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
     Api::from_code(i16::from_be_bytes(*code))
 }
 
+/// Awaits `read`, and fails if that takes longer than `idle`.
 async fn with_idle_timeout(
-    alarm: &mut Pin<Box<Sleep>>,
+    idle_timer: &mut Pin<Box<Sleep>>,
     idle: Duration,
     read: impl Future<Output = io::Result<usize>>,
 ) -> Result<usize, ReadError> {
-    let gives_up = Instant::now() + idle;
+    let deadline = Instant::now() + idle;
     tokio::pin!(read);
+
     loop {
         tokio::select! {
             biased;
             result = &mut read => return Ok(result?),
-            () = alarm.as_mut() => match Instant::now() < gives_up {
-                true => alarm.as_mut().reset(gives_up),
-                false => return Err(ReadError::Idle(idle)),
-            },
+            () = idle_timer.as_mut() => {
+                if Instant::now() >= deadline {
+                    return Err(ReadError::Idle(idle));
+                }
+                // The timer was set for an earlier read.
+                idle_timer.as_mut().reset(deadline);
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use ottla_control_plane::controller_link::envelope;
 use ottla_data_plane::context::Node;
-use ottla_data_plane::dispatch;
+use ottla_data_plane::dispatch::{self, ListenerApis};
 use ottla_data_plane::reply::{DispatchError, Reply};
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -11,10 +11,11 @@ use ottla_wire::protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
 pub(crate) async fn handle(
     node: &Node,
+    apis: &ListenerApis,
     ctx: &RequestContext,
     request: EnvelopeRequest,
 ) -> EnvelopeResponse {
-    match handle_inner_request(node, ctx, request).await {
+    match handle_inner_request(node, apis, ctx, request).await {
         Ok(response) => response,
         Err(code) => EnvelopeResponse {
             error_code: code.code(),
@@ -25,10 +26,12 @@ pub(crate) async fn handle(
 
 async fn handle_inner_request(
     node: &Node,
+    apis: &ListenerApis,
     ctx: &RequestContext,
     request: EnvelopeRequest,
 ) -> Result<EnvelopeResponse, ErrorCode> {
     let client = envelope::original_client(ctx, &request)?;
+
     // Until its ACLs are loaded this node cannot be the active controller, so request a retry.
     if node
         .access_control
@@ -37,7 +40,8 @@ async fn handle_inner_request(
     {
         return Err(ErrorCode::NotController);
     }
-    let reply = dispatch::handle_forwarded(node, &client, request.request_data)
+
+    let reply = dispatch::handle_forwarded(node, apis, &client, request.request_data)
         .await
         .map_err(|error| {
             tracing::warn!("failed to handle a request forwarded by a broker: {error}");
@@ -46,6 +50,7 @@ async fn handle_inner_request(
                 _ => ErrorCode::UnsupportedVersion,
             }
         })?;
+
     match reply.ok_or(ErrorCode::NotController)? {
         // Strip the frame's length prefix.
         Reply::Frame(frame) => Ok(EnvelopeResponse {

@@ -1,4 +1,6 @@
-//! One file for each API, except those in [`ottla_data_plane::handlers`].
+//! One file for each API, except those that running producers and consumers use. Their handlers are
+//! in [`ottla_data_plane::handlers`], because that crate is optimized for speed and this one for
+//! size.
 //!
 //! Each `handle` function validates the request, calls one broker component, and builds the
 //! response. Topic and partition errors are returned as error codes in the response.
@@ -85,5 +87,3 @@ pub(crate) mod update_features;
 pub(crate) mod update_raft_voter;
 pub(crate) mod vote;
 pub(crate) mod write_share_group_state;
-
-pub(crate) use ottla_data_plane::handlers::api_versions;

@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use super::endpoints::{self, BoundListener, Ports};
+use crate::dispatch;
 use crate::node::start_error::StartError;
 
 struct Acceptors {
@@ -69,7 +70,7 @@ impl Acceptors {
         let accepting = self.open.entry(Arc::clone(&bound.name)).or_default();
         for socket in bound.sockets {
             accepting.spawn(listener::accept(
-                self.role.clone(),
+                dispatch::dispatcher(self.role.clone()),
                 socket,
                 Arc::clone(&bound.name),
                 bound.gate.clone(),

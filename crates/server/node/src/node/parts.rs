@@ -170,7 +170,6 @@ impl NodeParts {
             request_memory: RequestMemory::from_config(dynamic_config.static_config()),
             dynamic_config,
             authentication,
-            apis_on: crate::dispatch::apis_on,
             clock,
             cluster_id,
             controller,
@@ -327,7 +326,7 @@ mod tests {
     use std::path::Path;
 
     use ottla_data_plane::context::Role;
-    use ottla_data_plane::dispatch::{self, ThrottledReply};
+    use ottla_data_plane::dispatch::ThrottledReply;
     use ottla_data_plane::reply::{DispatchError, Reply};
     use ottla_log::metadata::format::format_if_new;
     use ottla_log::metadata::image::Endpoint;
@@ -367,8 +366,8 @@ mod tests {
         let frame = encode_request(1, None, request, version)
             .expect("encodes")
             .to_bytes();
-        let ThrottledReply { reply, .. } =
-            dispatch::handle(&Role::Controller(Arc::clone(node)), &peer, frame.slice(4..)).await?;
+        let dispatcher = crate::dispatch::dispatcher(Role::Controller(Arc::clone(node)));
+        let ThrottledReply { reply, .. } = dispatcher.handle(&peer, frame.slice(4..)).await?;
         let Reply::Frame(frame) = reply else {
             panic!("no response: {reply:?}")
         };

@@ -65,7 +65,8 @@ impl ForwardingPort {
                     token_authenticated: false,
                     connection: Arc::default(),
                 };
-                tokio::spawn(connection::serve(Role::Controller(node), stream, peer, ()));
+                let dispatcher = crate::dispatch::dispatcher(Role::Controller(node));
+                tokio::spawn(connection::serve(dispatcher, stream, peer, ()));
             }
         });
         ForwardingPort {

@@ -14,9 +14,8 @@ use std::time::Instant;
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
 
-use super::{reject_connection, respond};
-use crate::context::Role;
-use crate::dispatch::{self, DispatchError, ThrottledReply};
+use super::{reject_connection, send_reply};
+use crate::dispatch::{DispatchError, Dispatcher, ThrottledReply};
 use crate::net::login::Session;
 use crate::net::socket::Socket;
 
@@ -42,47 +41,59 @@ pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Si
 /// Completes the waiting request `first`, and pipelines produce requests that arrive meanwhile.
 /// Returns the throttle time in milliseconds, or `None` to close the connection.
 pub(super) async fn serve<'a>(
-    role: &'a Role,
+    dispatcher: &'a Dispatcher,
     socket: &mut Socket,
     peer: &'a Peer,
     mut session: Option<&mut Session>,
     first: (RequestFuture<'a>, Instant),
 ) -> Option<u32> {
     let mut waiting = VecDeque::from([first]);
-    let (mut reads_ahead, mut is_admitted, mut throttle_ms) = (true, true, 0);
+    let mut reads_ahead = true;
+    let mut is_admitted = true;
+    let mut throttle_ms = 0;
+
     loop {
         let has_room = waiting.len() < MAX_PIPELINED_REQUESTS;
         let Some((oldest, arrived)) = waiting.front_mut() else {
             return is_admitted.then_some(throttle_ms);
         };
+
         let frame = tokio::select! {
             biased;
             outcome = oldest => {
-                throttle_ms = throttle_ms.max(respond(role.node(), socket, peer, Some(Api::Produce), *arrived, outcome).await?);
+                let node = dispatcher.role.node();
+                let sent = send_reply(node, socket, peer, Some(Api::Produce), *arrived, outcome);
+                throttle_ms = throttle_ms.max(sent.await?);
                 waiting.pop_front();
                 continue;
             }
-            frame = socket.read_frame_if_api(Api::Produce), if reads_ahead && has_room && throttle_ms == 0 => frame,
+            frame = socket.read_frame_if_api(Api::Produce),
+                if reads_ahead && has_room && throttle_ms == 0 => frame,
         };
+
         let Some(mut frame) = frame else {
             reads_ahead = false;
             continue;
         };
+
         if let Some(session) = &mut session {
-            let admitted = session.admit(role, socket, peer, frame).await;
-            let Ok(Some(admitted)) =
-                admitted.map_err(|failure| reject_connection(role.node(), peer, failure))
+            let admitted = session.admit(dispatcher, socket, peer, frame).await;
+            let Ok(Some(admitted)) = admitted
+                .map_err(|failure| reject_connection(dispatcher.role.node(), peer, failure))
             else {
                 // Stop reading, but still respond to the appended requests, or the client would
                 // resend them.
-                (reads_ahead, is_admitted) = (false, false);
+                reads_ahead = false;
+                is_admitted = false;
                 continue;
             };
             frame = admitted;
         }
+
         let arrived = Instant::now();
         peer.connection.used(arrived);
-        let mut work: RequestFuture<'a> = Box::pin(dispatch::handle(role, peer, frame));
+        let mut work: RequestFuture<'a> = Box::pin(dispatcher.handle(peer, frame));
+
         // Do not write responses during this call: a client that stops reading could otherwise
         // stall a request that holds an append queue permit.
         let outcome = run_until_done_or_waiting(work.as_mut(), peer).await;
@@ -94,6 +105,7 @@ pub(super) async fn serve<'a>(
                 .is_ok_and(ThrottledReply::allows_pipelining);
             work = Box::pin(std::future::ready(outcome));
         }
+
         waiting.push_back((work, arrived));
     }
 }
