@@ -202,7 +202,7 @@ impl Sessions {
             .count();
         match own.first() {
             Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => {
-                drop(open.remove(*oldest))
+                open.remove(*oldest);
             }
             None if users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
                 return Err(Cause::Limit

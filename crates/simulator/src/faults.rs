@@ -446,7 +446,7 @@ impl FaultRound {
             }
             Fault::Move => self.move_replicas(world, index)?,
             Fault::Compaction => {
-                drop(world.toggle_topic_config(topic, "cleanup.policy", "compact")?)
+                world.toggle_topic_config(topic, "cleanup.policy", "compact")?;
             }
             Fault::Retention => drop(world.toggle_topic_config(topic, "retention.ms", "2000")?),
             Fault::DeleteRecords => world.delete_records(topic, 0, false)?,
@@ -461,7 +461,7 @@ impl FaultRound {
             Fault::Churn => drop(world.toggle_large_topic()?),
             Fault::Crowd => self.crowd(world, index)?,
             Fault::PreferredElection | Fault::UncleanElection => {
-                drop(world.elect(fault == Fault::UncleanElection)?)
+                world.elect(fault == Fault::UncleanElection)?;
             }
             Fault::ClientKill => {
                 world.kill_client(client);

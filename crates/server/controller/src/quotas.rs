@@ -71,7 +71,7 @@ impl Controller {
                 match changes.contains_key(op.key.as_str()) {
                     true => repeated = true,
                     false => {
-                        drop(changes.insert(op.key.as_str(), (!op.remove).then_some(op.value)))
+                        changes.insert(op.key.as_str(), (!op.remove).then_some(op.value));
                     }
                 }
             }

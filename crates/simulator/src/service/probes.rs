@@ -361,7 +361,7 @@ impl Probes {
                         done.push(duty);
                     }
                     Some(ProbeResult::GoesOn(offset)) => {
-                        drop(self.read_positions.insert(duty, offset))
+                        self.read_positions.insert(duty, offset);
                     }
                     Some(ProbeResult::Refused(code)) => drop(self.failures.insert(
                         duty,

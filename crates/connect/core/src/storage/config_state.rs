@@ -96,7 +96,7 @@ impl ConfigState {
                 }
             }
             ConfigRecord::TargetState(name, Some(state)) => {
-                drop(self.target_states.insert(name, state))
+                self.target_states.insert(name, state);
             }
             ConfigRecord::TargetState(name, None) => drop(self.target_states.remove(&name)),
             ConfigRecord::Task(name, task, config) => drop(

@@ -54,7 +54,7 @@ impl Database {
         );
         match entry {
             Entry::Insert(id) | Entry::Update(id, true) => {
-                drop(rows.insert(id, (version, format!("t{version}"))))
+                rows.insert(id, (version, format!("t{version}")));
             }
             Entry::Update(id, false) => rows.get_mut(&id).unwrap().0 = version,
             Entry::Move(old, new) => drop(rows.remove(&old).map(|row| rows.insert(new, row))),

@@ -171,9 +171,9 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
                 return Err(explain_bind_error(&error, address, addresses.len() == 1));
             }
             Err(error) => {
-                drop(failure.get_or_insert_with(|| {
+                failure.get_or_insert_with(|| {
                     explain_bind_error(&error, address, addresses.len() == 1)
-                }))
+                });
             }
         }
     }

@@ -92,7 +92,7 @@ impl Json {
                     items.insert(index.min(items.len()), value)
                 }
                 (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => {
-                    drop(items.remove(index))
+                    items.remove(index);
                 }
                 (Json::Object(members), PathSegment::Key(key), value) => {
                     match (

@@ -372,7 +372,7 @@ fn write_scalar(
             (Type::Float32 | Type::Float64, _) => drop(to_double(value, schema)?),
             (Type::Bytes, _) => return write_text(&STANDARD.encode(to_bytes(value, schema)?), out),
             (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, _) => {
-                drop(to_integer(value, schema)?)
+                to_integer(value, schema)?;
             }
             _ => return Err(type_mismatch(value, schema)),
         }

@@ -77,7 +77,7 @@ impl SerdesUnderTest {
                 parts.add("the serializers", AvroResolution);
             }
             Dialect::Proto2 | Dialect::Proto3 => {
-                drop(parts.add("the serializers", Prost::new(&*schema)?))
+                parts.add("the serializers", Prost::new(&*schema)?);
             }
             // Nothing to add: for JSON, the serializers use serde_json and the broker's validation.
             Dialect::Json => {}

@@ -66,7 +66,7 @@ pub(super) fn infer_lost_markers(
                 .into_iter()
                 .for_each(&mut commit),
             TxnEvidence::IsOpen(producer_id, producer_epoch) => {
-                drop(open.insert(producer_id, (offset, producer_epoch)))
+                open.insert(producer_id, (offset, producer_epoch));
             }
             TxnEvidence::Ends(producer_id) => drop(open.remove(&producer_id)),
             TxnEvidence::Aborts(producer_id) => {
