@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_control_plane::config::{DynamicConfig, references};
 use ottla_control_plane::loggers;
 use ottla_data_plane::access::{Access, Resource};
+use ottla_data_plane::context::Node;
 use ottla_log::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
@@ -20,7 +21,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 type Properties = BTreeMap<String, String>;
 
-const SET: i8 = 0;
+pub(crate) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
@@ -43,9 +44,76 @@ pub(crate) struct Alteration<'a> {
 
 pub(crate) type ResourceResult = (ErrorCode, Option<String>);
 
+/// A request of either API after this node has done its part. The rest is for the controller.
+pub(crate) struct Preprocessed<'a> {
+    alterations: Vec<Alteration<'a>>,
+    /// The result of each alteration, or `None` if the controller must handle it.
+    local_results: Vec<Option<ResourceResult>>,
+}
+
+impl<'a> Preprocessed<'a> {
+    /// Authorizes and validates `alterations`, and applies those of this node's loggers.
+    pub(crate) fn new(
+        node: &Node,
+        ctx: &RequestContext,
+        alterations: Vec<Alteration<'a>>,
+        validate_only: bool,
+    ) -> Preprocessed<'a> {
+        let local_results = preprocess(
+            &node.dynamic_config,
+            RequestRoute::from_context(ctx, &node.image()),
+            &alterations,
+            &|alteration| authorize(node.access(ctx), ctx.listener_kind, alteration),
+        );
+
+        // AlterConfigs never gets this far with a logger: only IncrementalAlterConfigs accepts one.
+        for (alteration, result) in alterations.iter().zip(&local_results) {
+            if !validate_only
+                && alteration.resource_type == ConfigResourceType::BrokerLogger.code()
+                && matches!(result, Some((ErrorCode::None, _)))
+            {
+                alter_loggers(alteration);
+            }
+        }
+
+        Preprocessed {
+            alterations,
+            local_results,
+        }
+    }
+
+    /// Returns those of the request's `resources` that the controller must handle.
+    pub(crate) fn remaining<R: Clone>(&self, resources: &[R]) -> Vec<R> {
+        resources
+            .iter()
+            .zip(&self.local_results)
+            .filter(|(_, result)| result.is_none())
+            .map(|(resource, _)| resource.clone())
+            .collect()
+    }
+
+    /// Returns each alteration with its result, in the order of the request. The controller's
+    /// results are keyed by resource type and name.
+    pub(crate) fn merge(
+        self,
+        mut from_controller: BTreeMap<(i8, String), ResourceResult>,
+    ) -> impl Iterator<Item = (Alteration<'a>, ResourceResult)> {
+        let results = self.alterations.into_iter().zip(self.local_results);
+        results.map(move |(alteration, local_result)| {
+            let result = local_result.or_else(|| {
+                let name = alteration.resource_name.to_owned();
+                from_controller.remove(&(alteration.resource_type, name))
+            });
+            let missing = ErrorCode::UnknownServerError;
+            let result = result.unwrap_or_else(|| (missing, Some(missing.message().to_owned())));
+            (alteration, result)
+        })
+    }
+}
+
 /// How a request reached this node, which determines what was already validated.
 #[derive(Clone, Copy)]
-pub(crate) enum RequestRoute<'a> {
+enum RequestRoute<'a> {
     /// Sent by a client directly to this broker.
     Broker,
     /// Sent by a client directly to this controller.
@@ -55,7 +123,7 @@ pub(crate) enum RequestRoute<'a> {
 }
 
 impl<'a> RequestRoute<'a> {
-    pub(crate) fn from_context(ctx: &RequestContext, image: &'a MetadataImage) -> RequestRoute<'a> {
+    fn from_context(ctx: &RequestContext, image: &'a MetadataImage) -> RequestRoute<'a> {
         match ctx.listener_kind {
             ListenerKind::Broker => RequestRoute::Broker,
             ListenerKind::Controller if ctx.forwarded.is_some() => RequestRoute::OtherBroker,
@@ -68,7 +136,7 @@ impl<'a> RequestRoute<'a> {
 type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), ResourceResult>;
 
 /// Checks that the client is authorized to make a config change on this kind of listener.
-pub(crate) fn authorize(
+fn authorize(
     access: Access<'_>,
     listener: ListenerKind,
     alteration: &Alteration<'_>,
@@ -86,7 +154,7 @@ pub(crate) fn authorize(
 }
 
 /// Returns the local result for each alteration, or `None` if the controller must handle it.
-pub(crate) fn preprocess(
+fn preprocess(
     config: &DynamicConfig,
     via: RequestRoute<'_>,
     alterations: &[Alteration<'_>],
@@ -108,30 +176,6 @@ pub(crate) fn preprocess(
         check(config, via, alteration, authorize).unwrap_or_else(Some)
     };
     alterations.iter().map(verdict).collect()
-}
-
-/// Merges the controller's results, keyed by resource type and name, into those of [`preprocess`].
-pub(crate) fn merge_results(
-    alterations: &[Alteration<'_>],
-    verdicts: Vec<Option<ResourceResult>>,
-    mut answers: BTreeMap<(i8, String), ResourceResult>,
-) -> Vec<ResourceResult> {
-    let missing = || {
-        (
-            ErrorCode::UnknownServerError,
-            Some(ErrorCode::UnknownServerError.message().to_owned()),
-        )
-    };
-    let mut answer = |it: &Alteration<'_>| {
-        answers
-            .remove(&(it.resource_type, it.resource_name.to_owned()))
-            .unwrap_or_else(missing)
-    };
-    alterations
-        .iter()
-        .zip(verdicts)
-        .map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration)))
-        .collect()
 }
 
 fn check(
@@ -404,7 +448,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
 }
 
 /// Applies log level changes, which the caller must have validated.
-pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
+fn alter_loggers(alteration: &Alteration<'_>) {
     for change in &alteration.changes {
         loggers::set_level(
             change.name,

@@ -3,22 +3,22 @@
 //! values it can use. The controller handles the other resources. Source:
 //! `KafkaApis.handleAlterConfigsRequest`, `ConfigAdminManager`.
 
+use std::collections::BTreeMap;
+
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_wire::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::alter_configs::{
-    Alteration, Change, RequestRoute, authorize, merge_results, preprocess,
-};
+use crate::alter_configs::{Alteration, Change, Preprocessed, SET};
 
 pub(crate) async fn handle(
     node: &Node,
     ctx: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let alterations: Vec<Alteration<'_>> = request
+    let alterations = request
         .resources
         .iter()
         .map(|resource| Alteration {
@@ -30,63 +30,42 @@ pub(crate) async fn handle(
                 .iter()
                 .map(|config| Change {
                     name: &config.name,
-                    operation: 0,
+                    operation: SET,
                     value: config.value.as_deref(),
                 })
                 .collect(),
         })
         .collect();
-    let image = node.image();
-    let verdicts = preprocess(
-        &node.dynamic_config,
-        RequestRoute::from_context(ctx, &image),
-        &alterations,
-        &|it| authorize(node.access(ctx), ctx.listener_kind, it),
-    );
-    let mut remaining = AlterConfigsRequest {
-        resources: Vec::new(),
+    let preprocessed = Preprocessed::new(node, ctx, alterations, request.validate_only);
+
+    let remaining = AlterConfigsRequest {
+        resources: preprocessed.remaining(&request.resources),
         validate_only: request.validate_only,
         ..Default::default()
     };
-    remaining.resources.extend(
-        request
-            .resources
-            .iter()
-            .zip(&verdicts)
-            .filter(|(_, verdict)| verdict.is_none())
-            .map(|(it, _)| it.clone()),
-    );
-    let answers = match remaining.resources.is_empty() {
-        true => Vec::new(),
-        false => {
-            node.controller
-                .on_behalf_of(ctx)
-                .alter_configs(remaining)
-                .await
-                .responses
+    let mut from_controller = BTreeMap::new();
+    if !remaining.resources.is_empty() {
+        let response = node
+            .controller
+            .on_behalf_of(ctx)
+            .alter_configs(remaining)
+            .await;
+        for resource in response.responses {
+            let key = (resource.resource_type, resource.resource_name);
+            let code = ErrorCode::from_code(resource.error_code);
+            from_controller.insert(key, (code, resource.error_message));
         }
-    };
-    let answers = answers.into_iter().map(|it| {
-        (
-            (it.resource_type, it.resource_name),
-            (ErrorCode::from_code(it.error_code), it.error_message),
-        )
-    });
-    let responses = request
-        .resources
-        .iter()
-        .zip(merge_results(&alterations, verdicts, answers.collect()))
-        .map(
-            |(resource, (code, error_message))| AlterConfigsResourceResponse {
-                error_code: code.code(),
-                error_message,
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-                ..Default::default()
-            },
-        );
-    AlterConfigsResponse {
-        responses: responses.collect(),
-        ..Default::default()
     }
+
+    let mut response = AlterConfigsResponse::default();
+    for (alteration, (code, error_message)) in preprocessed.merge(from_controller) {
+        response.responses.push(AlterConfigsResourceResponse {
+            error_code: code.code(),
+            error_message,
+            resource_type: alteration.resource_type,
+            resource_name: alteration.resource_name.to_owned(),
+            ..Default::default()
+        });
+    }
+    response
 }

@@ -2,8 +2,9 @@
 //! node validates broker configs and applies logger changes; the controller handles the rest.
 //! Source: `KafkaApis.handleIncrementalAlterConfigsRequest`, `ConfigAdminManager`.
 
+use std::collections::BTreeMap;
+
 use ottla_data_plane::context::Node;
-use ottla_log::metadata::image::ConfigResourceType;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -11,16 +12,14 @@ use ottla_wire::protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use crate::alter_configs::{
-    Alteration, Change, RequestRoute, alter_loggers, authorize, merge_results, preprocess,
-};
+use crate::alter_configs::{Alteration, Change, Preprocessed};
 
 pub(crate) async fn handle(
     node: &Node,
     ctx: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let alterations: Vec<Alteration<'_>> = request
+    let alterations = request
         .resources
         .iter()
         .map(|resource| Alteration {
@@ -38,68 +37,36 @@ pub(crate) async fn handle(
                 .collect(),
         })
         .collect();
-    let image = node.image();
-    let verdicts = preprocess(
-        &node.dynamic_config,
-        RequestRoute::from_context(ctx, &image),
-        &alterations,
-        &|it| authorize(node.access(ctx), ctx.listener_kind, it),
-    );
-    for (alteration, verdict) in alterations
-        .iter()
-        .zip(&verdicts)
-        .filter(|_| !request.validate_only)
-    {
-        if alteration.resource_type == ConfigResourceType::BrokerLogger.code()
-            && matches!(verdict, Some((ErrorCode::None, _)))
-        {
-            alter_loggers(alteration);
-        }
-    }
-    let mut remaining = IncrementalAlterConfigsRequest {
-        resources: Vec::new(),
+    let preprocessed = Preprocessed::new(node, ctx, alterations, request.validate_only);
+
+    let remaining = IncrementalAlterConfigsRequest {
+        resources: preprocessed.remaining(&request.resources),
         validate_only: request.validate_only,
         ..Default::default()
     };
-    remaining.resources.extend(
-        request
-            .resources
-            .iter()
-            .zip(&verdicts)
-            .filter(|(_, verdict)| verdict.is_none())
-            .map(|(it, _)| it.clone()),
-    );
-    let answers = match remaining.resources.is_empty() {
-        true => Vec::new(),
-        false => {
-            node.controller
-                .on_behalf_of(ctx)
-                .incremental_alter_configs(remaining)
-                .await
-                .responses
+    let mut from_controller = BTreeMap::new();
+    if !remaining.resources.is_empty() {
+        let response = node
+            .controller
+            .on_behalf_of(ctx)
+            .incremental_alter_configs(remaining)
+            .await;
+        for resource in response.responses {
+            let key = (resource.resource_type, resource.resource_name);
+            let code = ErrorCode::from_code(resource.error_code);
+            from_controller.insert(key, (code, resource.error_message));
         }
-    };
-    let answers = answers.into_iter().map(|it| {
-        (
-            (it.resource_type, it.resource_name),
-            (ErrorCode::from_code(it.error_code), it.error_message),
-        )
-    });
-    let responses = request
-        .resources
-        .iter()
-        .zip(merge_results(&alterations, verdicts, answers.collect()))
-        .map(
-            |(resource, (code, error_message))| AlterConfigsResourceResponse {
-                error_code: code.code(),
-                error_message,
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-                ..Default::default()
-            },
-        );
-    IncrementalAlterConfigsResponse {
-        responses: responses.collect(),
-        ..Default::default()
     }
+
+    let mut response = IncrementalAlterConfigsResponse::default();
+    for (alteration, (code, error_message)) in preprocessed.merge(from_controller) {
+        response.responses.push(AlterConfigsResourceResponse {
+            error_code: code.code(),
+            error_message,
+            resource_type: alteration.resource_type,
+            resource_name: alteration.resource_name.to_owned(),
+            ..Default::default()
+        });
+    }
+    response
 }
