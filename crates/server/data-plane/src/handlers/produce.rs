@@ -24,7 +24,8 @@ use bytes::Bytes;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::errors::{AppendError, RecordError};
-use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
+use ottla_log::storage::inflate::BatchInspection;
+use ottla_log::storage::log::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend};
 use ottla_replication::partition::{Partition, PartitionAppendError};
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
@@ -97,8 +98,8 @@ impl From<PartitionAppendError> for ProduceError {
                     message,
                     record_errors,
                 },
-                // Kafka sends the message only together with per-record errors.
             ) => ProduceError {
+                // Kafka sends the message only together with per-record errors.
                 message: (!record_errors.is_empty()).then_some(message),
                 record_errors,
                 cause,
@@ -139,36 +140,56 @@ impl ProduceError {
         }
     }
 
+    /// Logs the rejection with the most specific reason that is known.
     fn log(&self, broker: &Broker, ctx: &RequestContext, topic: &str, partition: i32) {
-        if !self.is_silent {
-            let of_record = self
-                .record_errors
-                .first()
-                .map(|error| error.message.as_str());
-            let reason = of_record
-                .or(self.cause.as_deref())
-                .or(self.message.as_deref())
-                .unwrap_or(self.code.message());
-            broker.rejected_records.log(
-                broker.clock.monotonic_ms(),
-                ctx,
-                (topic, partition),
-                self.code,
-                reason,
-            );
+        if self.is_silent {
+            return;
         }
+
+        let reason = self
+            .record_errors
+            .first()
+            .map(|error| error.message.as_str())
+            .or(self.cause.as_deref())
+            .or(self.message.as_deref())
+            .unwrap_or(self.code.message());
+        let now_ms = broker.clock.monotonic_ms();
+        broker
+            .rejected_records
+            .log(now_ms, ctx, (topic, partition), self.code, reason);
     }
 }
 
-/// A partition that awaits replication or fsync up to `last_offset`, and its response index.
+/// A partition that awaits replication or fsync up to `last_offset`.
 struct PendingAck {
     partition: Arc<Partition>,
-    topic_at: usize,
-    partition_at: usize,
+    /// The position of the topic in the response, and of the partition in that topic.
+    topic_index: usize,
+    partition_index: usize,
     last_offset: i64,
     leader_epoch: i32,
 }
 
+impl PendingAck {
+    /// Returns whether the records satisfy `acks`, which is 1 or -1.
+    fn is_complete(&self, acks: i16) -> Result<bool, ErrorCode> {
+        self.partition.check_not_deposed()?;
+        if acks == -1 {
+            self.partition
+                .is_replicated(self.last_offset, self.leader_epoch)
+        } else {
+            self.partition
+                .is_settled(self.last_offset, self.leader_epoch)
+        }
+    }
+
+    fn fail(&self, responses: &mut [TopicProduceResponse], error: ErrorCode) {
+        let topic = &mut responses[self.topic_index];
+        topic.partition_responses[self.partition_index].error_code = error.code();
+    }
+}
+
+/// The entry point for the API table. [`crate::handlers`] explains why it is not async.
 pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
     respond(broker, ctx, body, handle)
 }
@@ -178,48 +199,27 @@ async fn handle(
     ctx: &RequestContext,
     request: ProduceRequest,
 ) -> OptionalResponse<ProduceResponse> {
-    if ctx.connection.has_skipped_append.load(Ordering::Relaxed) {
-        // These records would overtake the ones that the client is about to send again.
-        return OptionalResponse::Close(
-            "an earlier produce request has timed out on an unresponsive disk".to_owned(),
-        );
+    if let Some(reason) = reason_to_close(ctx) {
+        return OptionalResponse::Close(reason.to_owned());
     }
-    if ctx
-        .connection
-        .full_disk
-        .get()
-        .is_some_and(|disk| !disk.is_full())
-    {
-        // The client then sends all its batches again, in order. Closing while the disk is full
-        // would keep interrupting its reads and its writes to other disks.
-        return OptionalResponse::Close(
-            "a disk that rejected an earlier produce request is no longer full".to_owned(),
-        );
-    }
+
     let image = broker.image();
     let acks = request.acks;
     let transaction = match Transaction::verify_request(broker, ctx, &image, &request).await {
         Ok(transaction) => transaction,
         Err(error) => {
-            for topic in &request.topic_data {
-                let name = image
-                    .topics
-                    .topic_by_id(topic.topic_id)
-                    .map_or(topic.name.as_str(), |found| found.name.as_str());
-                if let Some(data) = topic.partition_data.first() {
-                    ProduceError::from(error).log(broker, ctx, name, data.index);
-                }
-            }
+            log_rejected_request(broker, ctx, &image, &request, error);
             return reject_all(request, error);
         }
     };
-    // No client would retry with `acks=0`.
+
+    // With `acks=0` no client would retry, so the wait for a stalled disk has no timeout.
     let disk_wait = DiskWait::new(if acks == 0 {
         i32::MAX
     } else {
         request.timeout_ms
     });
-    let shared = ProduceContext {
+    let produce = ProduceContext {
         broker,
         ctx,
         image: &image,
@@ -227,6 +227,7 @@ async fn handle(
         transaction,
         disk_wait,
     };
+
     let mut pending = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
     for topic in request
@@ -234,12 +235,14 @@ async fn handle(
         .into_iter()
         .filter(|topic| !topic.partition_data.is_empty())
     {
-        let topic_at = responses.len();
-        responses.push(append_topic(&shared, topic, topic_at, &mut pending).await);
+        let topic_index = responses.len();
+        responses.push(append_topic(&produce, topic, topic_index, &mut pending).await);
     }
+
     if acks == 0 {
         return finish_acks_zero(&responses);
     }
+
     if !pending.is_empty() {
         let started = Instant::now();
         let _waiting = broker.metrics.requests.waits(ctx.api);
@@ -247,6 +250,7 @@ async fn handle(
         wait_for_partitions(&mut responses, pending, acks, request.timeout_ms).await;
         ctx.waited.add(started.elapsed());
     }
+
     let node_endpoints = add_current_leaders(broker, ctx, &mut responses);
     OptionalResponse::Response(ProduceResponse {
         responses,
@@ -255,24 +259,58 @@ async fn handle(
     })
 }
 
+/// Returns why the connection must close instead of appending, if a disk failed an earlier request.
+fn reason_to_close(ctx: &RequestContext) -> Option<&'static str> {
+    // These records would overtake the ones that the client is about to send again.
+    if ctx.connection.has_skipped_append.load(Ordering::Relaxed) {
+        return Some("an earlier produce request has timed out on an unresponsive disk");
+    }
+
+    // After the close, the client sends all its batches again, in order. Closing while the disk is
+    // still full would keep interrupting its reads and its writes to other disks.
+    if let Some(disk) = ctx.connection.full_disk.get()
+        && !disk.is_full()
+    {
+        return Some("a disk that rejected an earlier produce request is no longer full");
+    }
+
+    None
+}
+
+/// Logs an error of the whole request, once for each topic.
+fn log_rejected_request(
+    broker: &Broker,
+    ctx: &RequestContext,
+    image: &MetadataImage,
+    request: &ProduceRequest,
+    error: ErrorCode,
+) {
+    for topic in &request.topic_data {
+        let name = image
+            .topics
+            .topic_by_id(topic.topic_id)
+            .map_or(topic.name.as_str(), |found| found.name.as_str());
+        if let Some(data) = topic.partition_data.first() {
+            ProduceError::from(error).log(broker, ctx, name, data.index);
+        }
+    }
+}
+
 /// Returns the outcome for `acks=0`: no response, or closing the connection to signal an error.
 fn finish_acks_zero(responses: &[TopicProduceResponse]) -> OptionalResponse<ProduceResponse> {
-    let failed = responses.iter().flat_map(|topic| {
-        topic
-            .partition_responses
-            .iter()
-            .map(move |partition| (topic, partition))
-    });
-    let mut failed = failed.filter(|(_, partition)| partition.error_code != ErrorCode::None.code());
-    match failed.next() {
-        None => OptionalResponse::Nothing,
-        Some((topic, partition)) => OptionalResponse::Close(format!(
-            "a produce request with acks=0 failed for {}-{}: {}",
-            topic.name,
-            partition.index,
-            ErrorCode::from_code(partition.error_code).name()
-        )),
+    for topic in responses {
+        for partition in &topic.partition_responses {
+            if partition.error_code != ErrorCode::None.code() {
+                return OptionalResponse::Close(format!(
+                    "a produce request with acks=0 failed for {}-{}: {}",
+                    topic.name,
+                    partition.index,
+                    ErrorCode::from_code(partition.error_code).name()
+                ));
+            }
+        }
     }
+    OptionalResponse::Nothing
 }
 
 fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<ProduceResponse> {
@@ -282,13 +320,14 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<Pro
             partition_responses: topic
                 .partition_data
                 .iter()
-                .map(|it| error_response(it.index, error.into()))
+                .map(|data| error_response(data.index, error.into()))
                 .collect(),
             name: topic.name,
             topic_id: topic.topic_id,
             ..Default::default()
         })
         .collect();
+
     if request.acks == 0 {
         return finish_acks_zero(&responses);
     }
@@ -318,6 +357,7 @@ impl Transaction {
         let mut batches = Vec::new();
         let mut producer = None;
         let mut transactional_id = None;
+
         for topic in &request.topic_data {
             for data in &topic.partition_data {
                 let Some(Records::Bytes(records)) = &data.records else {
@@ -325,24 +365,28 @@ impl Transaction {
                 };
                 let Some(header) = BatchHeader::parse(records)
                     .ok()
-                    .filter(|it| it.is_transactional())
+                    .filter(|header| header.is_transactional())
                 else {
                     continue;
                 };
+
                 if transactional_id.is_none() {
                     transactional_id =
                         Some(authorized_transactional_id(broker.access(ctx), request)?);
                 }
+
                 if !header.has_producer_id() {
                     continue;
                 }
-                let this = ProducerIdAndEpoch {
+                // All transactional batches of a request must have the same producer.
+                let batch_producer = ProducerIdAndEpoch {
                     producer_id: header.producer_id,
                     producer_epoch: header.producer_epoch,
                 };
-                if *producer.get_or_insert(this) != this {
+                if *producer.get_or_insert(batch_producer) != batch_producer {
                     return Err(ErrorCode::InvalidProducerIdMapping);
                 }
+
                 let name = match ctx.api_version {
                     13.. => image
                         .topics
@@ -364,6 +408,7 @@ impl Transaction {
                 }
             }
         }
+
         let (Some(producer), Some(transactional_id)) = (producer, transactional_id) else {
             return Ok(Transaction::default());
         };
@@ -379,55 +424,59 @@ impl Transaction {
     }
 
     /// Returns the transaction state for an append to a partition, or why the append is rejected.
-    fn of_partition(&self, topic: &str, partition: i32) -> Result<AppendTransaction, ProduceError> {
+    fn for_partition(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<AppendTransaction, ProduceError> {
         if self.support.is_none() {
             return Ok(AppendTransaction::default());
         }
+
         let verified = self
             .verified
             .get(&TopicPartition::new(topic, partition))
             .copied()
             .unwrap_or(Ok(None));
-        let guard = verified.map_err(|error| {
-            let unverified = |code: ErrorCode| {
-                let message = format!(
-                    "Unable to verify the partition has been added to the transaction. Underlying \
-                     error: {}",
-                    error.name()
-                );
-                ProduceError {
-                    message: Some(message),
-                    is_silent: true,
-                    ..code.into()
-                }
-            };
-            match error {
-                ErrorCode::InvalidTxnState => {
-                    let message = Some("Partition was not added to the transaction".to_owned());
-                    ProduceError {
-                        message,
-                        ..error.into()
-                    }
-                }
-                // Older clients do not retry these errors, so map them to NOT_ENOUGH_REPLICAS,
-                // which they retry without a metadata refresh.
-                ErrorCode::NetworkException
-                | ErrorCode::CoordinatorLoadInProgress
-                | ErrorCode::CoordinatorNotAvailable
-                | ErrorCode::NotCoordinator => unverified(ErrorCode::NotEnoughReplicas),
-                ErrorCode::ConcurrentTransactions
-                    if self.support != Some(TransactionSupport::AddPartition) =>
-                {
-                    unverified(ErrorCode::NotEnoughReplicas)
-                }
-                error => error.into(),
-            }
-        })?;
+        let guard = verified.map_err(|error| self.verification_error(error))?;
+
         Ok(AppendTransaction {
             verify: self.verify,
             guard,
             ..AppendTransaction::default()
         })
+    }
+
+    /// Converts the transaction coordinator's error into the one that the producer receives.
+    fn verification_error(&self, error: ErrorCode) -> ProduceError {
+        // Older clients do not retry the coordinator's transient errors, so they get
+        // NOT_ENOUGH_REPLICAS, which they retry without a metadata refresh.
+        let retriable = || ProduceError {
+            message: Some(format!(
+                "Unable to verify the partition has been added to the transaction. Underlying \
+                 error: {}",
+                error.name()
+            )),
+            is_silent: true,
+            ..ErrorCode::NotEnoughReplicas.into()
+        };
+
+        match error {
+            ErrorCode::InvalidTxnState => ProduceError {
+                message: Some("Partition was not added to the transaction".to_owned()),
+                ..error.into()
+            },
+            ErrorCode::NetworkException
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::NotCoordinator => retriable(),
+            ErrorCode::ConcurrentTransactions
+                if self.support != Some(TransactionSupport::AddPartition) =>
+            {
+                retriable()
+            }
+            _ => error.into(),
+        }
     }
 }
 
@@ -456,6 +505,63 @@ struct ProduceContext<'a> {
 }
 
 impl ProduceContext<'_> {
+    /// Returns whether `topic` exists and is one that only brokers and admin tools may write to.
+    fn is_reserved_topic(&self, topic: &str) -> bool {
+        let client_id = self.ctx.client_id.as_deref();
+
+        // Differs: only brokers may write remote log metadata. In Kafka, mirroring all topics can
+        // copy another cluster's segment deletions into it.
+        let is_internal = topic_name::is_internal(topic)
+            || (self.broker.tiering.is_some()
+                && is_tiering_topic(topic)
+                && !client_id.is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX)));
+
+        is_internal
+            && self.image.topics.topic(topic).is_some()
+            && client_id != Some(ADMIN_CLIENT_ID)
+    }
+
+    /// Returns whether the log may have another timestamp type than the one configured for `topic`.
+    fn has_wrong_timestamp_type(&self, topic: &str, partition: &Partition) -> bool {
+        let configs = &self.broker.dynamic_config;
+        configs.has_lacked_timestamp_type()
+            && !is_tiering_topic(topic)
+            && partition.log().is_ok_and(|log| {
+                !configs.has_correct_timestamp_type(self.image, topic, &log.config())
+            })
+    }
+
+    /// Makes one attempt to append `batch`. Also returns whether it already satisfies `acks`.
+    fn try_append(
+        &self,
+        partition: &Partition,
+        batch: &BatchView<'_>,
+        content: BatchInspection,
+        transaction: AppendTransaction,
+    ) -> Result<(AppendInfo, bool), ProduceError> {
+        // The disk may have stalled while the batch waited in the append queue.
+        partition.check_disk()?;
+        self.check_full_disk(partition)?;
+
+        let append = LeaderAppend {
+            origin: AppendOrigin::Client,
+            transaction,
+        };
+        let info = partition
+            .append_inspected(batch.bytes(), content, append, self.acks)
+            .inspect_err(|error| self.note_full_disk(partition, error))
+            .map_err(|error| ProduceError::from_append_error(partition, error))?;
+
+        let is_acked = is_acknowledged(
+            partition,
+            self.acks,
+            info.last_offset,
+            info.last_leader_epoch,
+        )?;
+        Ok((info, is_acked))
+    }
+
+    /// Waits for a stalled disk. After a timeout, the connection accepts no more produce requests.
     async fn await_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
         let waited = self.disk_wait.wait(partition).await;
         self.ctx
@@ -465,8 +571,10 @@ impl ProduceContext<'_> {
         waited
     }
 
+    /// Remembers the partition's disk for this connection, if `error` says that it is full.
     fn note_full_disk(&self, partition: &Partition, error: &PartitionAppendError) {
-        if matches!(error, PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full())
+        if let PartitionAppendError::Log(AppendError::Storage(error)) = error
+            && error.is_full()
             && let Some(disk) = partition.disk()
         {
             let _ = self.ctx.connection.full_disk.set(disk);
@@ -476,11 +584,11 @@ impl ProduceContext<'_> {
     /// Keeps a batch from overtaking one for which the disk had no space. Sequence numbers do not
     /// prevent this, because a log accepts any from a producer that it does not know yet.
     fn check_full_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
-        if self.ctx.connection.full_disk.get().is_some_and(|full| {
-            partition
+        if let Some(full_disk) = self.ctx.connection.full_disk.get()
+            && partition
                 .disk()
-                .is_some_and(|disk| Arc::ptr_eq(&disk, full))
-        }) {
+                .is_some_and(|disk| Arc::ptr_eq(&disk, full_disk))
+        {
             return partition
                 .check_not_deposed()
                 .and(partition.leader_log(-1))
@@ -490,22 +598,25 @@ impl ProduceContext<'_> {
     }
 }
 
+/// Appends a topic's batches. Those that are not yet acknowledged are added to `pending`.
 async fn append_topic(
-    shared: &ProduceContext<'_>,
+    produce: &ProduceContext<'_>,
     topic: TopicProduceData,
-    topic_at: usize,
+    topic_index: usize,
     pending: &mut Vec<PendingAck>,
 ) -> TopicProduceResponse {
     let &ProduceContext {
         broker, ctx, image, ..
-    } = shared;
+    } = produce;
     let mut response = TopicProduceResponse {
         name: topic.name,
         topic_id: topic.topic_id,
         partition_responses: Vec::new(),
         ..Default::default()
     };
+
     let by_id = ctx.api_version >= 13;
+    // An error that applies to all partitions of the topic.
     let mut refusal = None;
     if by_id {
         match image.topics.topic_by_id(response.topic_id) {
@@ -520,31 +631,23 @@ async fn append_topic(
             .check(Write, Resource::topic(&response.name))
             .err();
     }
-    let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
-    // Differs: only brokers may write remote log metadata. In Kafka, mirroring all topics can copy
-    // another cluster's segment deletions into it.
-    let is_of_broker = || {
-        ctx.client_id
-            .as_deref()
-            .is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX))
-    };
-    if (topic_name::is_internal(&response.name)
-        || (broker.tiering.is_some() && is_tiering_topic(&response.name) && !is_of_broker()))
-        && image.topics.topic(&response.name).is_some()
-        && ctx.client_id.as_deref() != Some(ADMIN_CLIENT_ID)
-    {
+
+    let has_metrics = refusal.is_none() && image.topics.topic(&response.name).is_some();
+    if produce.is_reserved_topic(&response.name) {
         refusal = refusal.or(Some(ErrorCode::InvalidTopicException));
     }
-    let counters = is_counted.then(|| broker.metrics.topics.of(&response.name));
+
+    let counters = has_metrics.then(|| broker.metrics.topics.of(&response.name));
     for data in topic.partition_data {
         let index = data.index;
-        let partition_at = response.partition_responses.len();
+        let partition_index = response.partition_responses.len();
         let bytes = data.records.as_ref().map_or(0, Records::len);
+
         let appended = match refusal {
             Some(code) => Err(code.into()),
             None => {
                 append_partition(
-                    shared,
+                    produce,
                     &response.name,
                     by_id.then_some(response.topic_id),
                     data,
@@ -552,67 +655,68 @@ async fn append_topic(
                 .await
             }
         };
+
         if let Some(counters) = &counters {
             counters.produced(
                 bytes,
                 appended.as_ref().ok().map(|appended| appended.records),
             );
         }
-        if let Err(refusal) = &appended {
-            refusal.log(broker, ctx, &response.name, index);
+        if let Err(error) = &appended {
+            error.log(broker, ctx, &response.name, index);
         }
+
         response.partition_responses.push(match appended {
             Ok(AppendedBatch {
                 response: appended,
                 wait_for,
                 ..
             }) => {
-                pending.extend(
-                    wait_for.map(|(partition, leader_epoch, last_offset)| PendingAck {
+                if let Some((partition, leader_epoch, last_offset)) = wait_for {
+                    pending.push(PendingAck {
                         partition,
-                        topic_at,
-                        partition_at,
+                        topic_index,
+                        partition_index,
                         last_offset,
                         leader_epoch,
-                    }),
-                );
+                    });
+                }
                 PartitionProduceResponse { index, ..appended }
             }
-            Err(refusal) => error_response(index, refusal),
+            Err(error) => error_response(index, error),
         });
     }
+
     response
 }
 
 struct AppendedBatch {
     response: PartitionProduceResponse,
+    /// The number of records to count in the metrics.
     records: usize,
     /// The partition, its leader epoch and the last offset, if the request must wait for them.
     wait_for: Option<(Arc<Partition>, i32, i64)>,
 }
 
+/// Validates one partition's batch and appends it to the log.
 async fn append_partition(
-    shared: &ProduceContext<'_>,
+    produce: &ProduceContext<'_>,
     topic: &str,
     topic_id: Option<Uuid>,
     data: PartitionProduceData,
 ) -> Result<AppendedBatch, ProduceError> {
     let &ProduceContext {
         broker, ctx, acks, ..
-    } = shared;
+    } = produce;
+
     let partition = broker.replicas.partition(topic, data.index)?;
     if topic_id.is_some_and(|id| id != partition.topic_id()) {
         return Err(ErrorCode::UnknownTopicId.into());
     }
-    let configs = &broker.dynamic_config;
-    if configs.has_lacked_timestamp_type()
-        && !is_tiering_topic(topic)
-        && partition.log().is_ok_and(|log| {
-            !configs.has_correct_timestamp_type(shared.image, topic, &log.config())
-        })
-    {
+    if produce.has_wrong_timestamp_type(topic, &partition) {
         return Err(ErrorCode::KafkaStorageError.into());
     }
+
     let records = match data.records {
         Some(Records::Bytes(bytes)) => bytes,
         // Requests never hold file-backed records. A null field means no batches.
@@ -622,81 +726,65 @@ async fn append_partition(
     if !(-1..=1).contains(&acks) {
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
+
     if partition.is_stalled() {
-        Box::pin(shared.await_disk(&partition)).await?;
+        Box::pin(produce.await_disk(&partition)).await?;
     }
-    let transaction = shared.transaction.of_partition(topic, data.index)?;
-    let mut known = None;
-    if let Some(validated) = broker.schema_validation.of(topic) {
-        let (client, waited, leader_wait) = (
-            &ctx.client_address,
-            &ctx.waited,
-            &ctx.connection.leader_wait_budget,
-        );
+    let transaction = produce.transaction.for_partition(topic, data.index)?;
+
+    // Schema validation inspects the batch, so the append queue need not do that again.
+    let mut inspection = None;
+    if let Some(validation) = broker.schema_validation.of(topic) {
         let produced = ProducedBatch {
-            client,
-            waited,
-            leader_wait,
+            client: &ctx.client_address,
+            waited: &ctx.waited,
+            leader_wait: &ctx.connection.leader_wait_budget,
             queue: &broker.append_queue,
             partition: &partition,
             batch: &batch,
         };
-        let checked = Box::pin(validated.check(produced)).await;
-        known = Some(
-            checked
-                .map_err(|rejection| ProduceError::from_schema_rejection(&partition, rejection))?,
-        );
+        match Box::pin(validation.check(produced)).await {
+            Ok(content) => inspection = Some(content),
+            Err(rejection) => {
+                return Err(ProduceError::from_schema_rejection(&partition, rejection));
+            }
+        }
     }
-    let append = LeaderAppend {
-        origin: AppendOrigin::Client,
-        transaction,
+
+    // Retry as often as the disk stalls. If this broker is about to become the leader, wait for
+    // that and make one last attempt.
+    let mut is_last_attempt = false;
+    let (info, is_acked) = loop {
+        let append = |content| produce.try_append(&partition, &batch, content, transaction);
+        let queue = &broker.append_queue;
+        let attempt = queue.run_inspected(&partition, &batch, inspection.as_ref(), append);
+        let error = match attempt.await {
+            Ok(appended) => break appended,
+            Err(error) if is_last_attempt => return Err(error),
+            Err(error) => error,
+        };
+
+        if error.code == ErrorCode::KafkaStorageError && partition.is_stalled() {
+            Box::pin(produce.await_disk(&partition)).await?;
+        } else if error.code == ErrorCode::NotLeaderOrFollower
+            && partition
+                .await_leadership(&ctx.connection.leader_wait_budget)
+                .await
+        {
+            is_last_attempt = true;
+        } else {
+            return Err(error);
+        }
     };
-    let append = |content| {
-        // The stall may have begun while the batch waited for its turn.
-        partition.check_disk()?;
-        shared.check_full_disk(&partition)?;
-        let info = partition
-            .append_inspected(batch.bytes(), content, append, acks)
-            .inspect_err(|error| shared.note_full_disk(&partition, error))
-            .map_err(|error| ProduceError::from_append_error(&partition, error))?;
-        let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
-        Ok::<_, ProduceError>((info, is_done))
-    };
-    let mut appended = broker
-        .append_queue
-        .run_inspected(&partition, &batch, known.as_ref(), &append)
-        .await;
-    while appended
-        .as_ref()
-        .is_err_and(|refusal| refusal.code == ErrorCode::KafkaStorageError)
-        && partition.is_stalled()
-    {
-        Box::pin(shared.await_disk(&partition)).await?;
-        appended = broker
-            .append_queue
-            .run_inspected(&partition, &batch, known.as_ref(), &append)
-            .await;
-    }
-    if appended
-        .as_ref()
-        .is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
-        && partition
-            .await_leadership(&ctx.connection.leader_wait_budget)
-            .await
-    {
-        appended = broker
-            .append_queue
-            .run_inspected(&partition, &batch, known.as_ref(), &append)
-            .await;
-    }
-    let (info, is_done) = appended?;
+
     let response = PartitionProduceResponse {
         base_offset: info.first_offset,
         log_append_time_ms: info.log_append_time_ms,
         log_start_offset: info.log_start_offset,
         ..Default::default()
     };
-    let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
+    let wait_for = (!is_acked).then_some((partition, info.last_leader_epoch, info.last_offset));
+
     // Exclude duplicate batches from the metrics.
     let records = if info.duplicate {
         0
@@ -751,6 +839,7 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError>
             ..ErrorCode::CorruptMessage.into()
         })
     };
+
     let mut batches = Batches::new(records);
     let batch = match batches.next() {
         // Like Kafka, this broker treats an incomplete batch as if it were absent.
@@ -771,6 +860,7 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError>
         Some(Err(_)) => return Err(ErrorCode::CorruptMessage.into()),
         Some(Ok(batch)) => batch,
     };
+
     if version < 7
         && batch
             .header()
@@ -779,31 +869,33 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError>
     {
         return Err(ErrorCode::UnsupportedCompressionType.into());
     }
+
     if batches
         .next()
         .is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. })))
     {
         return invalid("The request has more than one record batch for the partition.");
     }
+
     Ok(batch)
 }
 
-fn error_response(index: i32, refusal: ProduceError) -> PartitionProduceResponse {
+fn error_response(index: i32, error: ProduceError) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
-        error_code: refusal.code.code(),
+        error_code: error.code.code(),
         base_offset: -1,
-        log_start_offset: refusal.log_start_offset,
-        record_errors: refusal
+        log_start_offset: error.log_start_offset,
+        record_errors: error
             .record_errors
             .into_iter()
-            .map(|error| BatchIndexAndErrorMessage {
-                batch_index: error.batch_index,
-                batch_index_error_message: Some(error.message),
+            .map(|record| BatchIndexAndErrorMessage {
+                batch_index: record.batch_index,
+                batch_index_error_message: Some(record.message),
                 ..Default::default()
             })
             .collect(),
-        error_message: refusal.message,
+        error_message: error.message,
         ..Default::default()
     }
 }
@@ -820,41 +912,30 @@ async fn wait_for_partitions(
         .iter()
         .map(|pending| pending.partition.register(&waiter))
         .collect();
+
     // As in Kafka, the request timeout applies only to replication (`acks=all`).
     let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
     let deadline =
         tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+
     loop {
-        pending.retain(|pending| {
-            let PendingAck {
-                partition,
-                last_offset,
-                leader_epoch,
-                ..
-            } = pending;
-            let outcome = if let Err(code) = partition.check_not_deposed() {
-                Err(code)
-            } else if acks == -1 {
-                partition.is_replicated(*last_offset, *leader_epoch)
-            } else {
-                partition.is_settled(*last_offset, *leader_epoch)
-            };
-            if let Err(code) = outcome {
-                responses[pending.topic_at].partition_responses[pending.partition_at].error_code =
-                    code.code();
+        pending.retain(|pending| match pending.is_complete(acks) {
+            Ok(is_complete) => !is_complete,
+            Err(error) => {
+                pending.fail(responses, error);
+                false
             }
-            outcome == Ok(false)
         });
         if pending.is_empty() {
             return;
         }
+
         if tokio::time::timeout_at(deadline, waiter.woken())
             .await
             .is_err()
         {
             for pending in pending {
-                responses[pending.topic_at].partition_responses[pending.partition_at].error_code =
-                    ErrorCode::RequestTimedOut.code();
+                pending.fail(responses, ErrorCode::RequestTimedOut);
             }
             return;
         }
@@ -870,7 +951,9 @@ fn add_current_leaders(
     if ctx.api_version < 10 {
         return Vec::new();
     }
-    let (image, mut leaders) = (broker.image(), Vec::new());
+
+    let image = broker.image();
+    let mut leaders = Vec::new();
     for topic in responses {
         for partition in &mut topic.partition_responses {
             if partition.error_code != ErrorCode::NotLeaderOrFollower.code() {
@@ -889,6 +972,7 @@ fn add_current_leaders(
             leaders.push(leader_id);
         }
     }
+
     leader_endpoints::resolve_endpoints(
         &image,
         &ctx.listener_name,
