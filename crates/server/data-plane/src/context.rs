@@ -161,14 +161,14 @@ impl Broker {
     pub async fn damage_report(&self) -> DamageReport {
         let replicas = Arc::clone(&self.replicas);
         let report = spawn_blocking(move || {
-            replicas
-                .host()
-                .repairs
-                .report(replicas.log_dirs(), replicas.host().clock.now_ms())
+            let host = replicas.host();
+            host.repairs
+                .report(replicas.log_dirs(), host.clock.now_ms())
         });
         let report = report
             .await
             .unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)));
+
         DamageReport {
             blocked_groups: self.shares.blocked_groups(),
             ..report

@@ -79,7 +79,7 @@ pub(crate) struct SessionParams {
     pub(crate) is_privileged: bool,
     /// The only principal that may use the session, if there is an authorizer.
     pub(crate) owner: Option<Arc<Principal>>,
-    pub(crate) viewpoint: ReaderProperties,
+    pub(crate) reader: ReaderProperties,
 }
 
 /// The properties of a reader that affect the result of a read, apart from the byte limits.
@@ -175,7 +175,7 @@ struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     is_privileged: bool,
-    viewpoint: ReaderProperties,
+    reader: ReaderProperties,
     /// A removed partition leaves `None`, because watches refer to partitions by index.
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
@@ -256,7 +256,7 @@ impl FetchSessions {
         &self,
         session_id: i32,
         epoch: i32,
-        terms: SessionParams,
+        params: SessionParams,
         requested: Vec<PartitionFetch>,
         forgotten: &[(TopicKey, i32)],
         now_ms: u64,
@@ -270,14 +270,14 @@ impl FetchSessions {
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != NO_SESSION
                 && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
-                && slot.get().owner == terms.owner
+                && slot.get().owner == params.owner
             {
                 slot.remove();
             }
             let kind = if epoch == FINAL_EPOCH || !fits {
                 SessionKind::Sessionless
             } else {
-                SessionKind::WantsSession(Box::new(terms))
+                SessionKind::WantsSession(Box::new(params))
             };
             return Ok(FetchContext {
                 wanted: requested,
@@ -288,20 +288,20 @@ impl FetchSessions {
         let slot = state
             .slots
             .get_mut(&session_id)
-            .filter(|slot| fits && slot.owner == terms.owner)
+            .filter(|slot| fits && slot.owner == params.owner)
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
         if session.epoch != epoch {
             if epoch == INTERRUPT_FETCH_EPOCH
-                && terms.is_privileged
-                && session.viewpoint.follower == terms.viewpoint.follower
+                && params.is_privileged
+                && session.reader.follower == params.reader.follower
             {
                 session.dirty.hurry();
             }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
-        if session.uses_topic_ids != terms.uses_topic_ids {
+        if session.uses_topic_ids != params.uses_topic_ids {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         session.update(&requested, forgotten);
@@ -316,7 +316,7 @@ impl FetchSessions {
         slot.size = session.index.len();
         drop(state);
         session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
-        let (wanted, next_epoch) = (session.begin_request(terms, now_ms), session.epoch);
+        let (wanted, next_epoch) = (session.begin_request(params, now_ms), session.epoch);
         drop(session);
         Ok(FetchContext {
             wanted,
@@ -334,11 +334,11 @@ impl FetchSessions {
     ) -> (i32, Vec<(TopicKey, PartitionData)>) {
         match &context.kind {
             SessionKind::Sessionless => (NO_SESSION, results),
-            SessionKind::WantsSession(terms) => {
+            SessionKind::WantsSession(params) => {
                 let id = self.create(
                     &context.wanted,
                     &results,
-                    SessionParams::clone(terms),
+                    SessionParams::clone(params),
                     now_ms,
                 );
                 (id, results)
@@ -362,15 +362,15 @@ impl FetchSessions {
         &self,
         wanted: &[PartitionFetch],
         results: &[(TopicKey, PartitionData)],
-        terms: SessionParams,
+        params: SessionParams,
         now_ms: u64,
     ) -> i32 {
         let SessionParams {
             uses_topic_ids,
             is_privileged,
             owner,
-            viewpoint,
-        } = terms;
+            reader,
+        } = params;
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
@@ -391,7 +391,7 @@ impl FetchSessions {
             epoch: 1,
             uses_topic_ids,
             is_privileged,
-            viewpoint,
+            reader,
             partitions: Vec::new(),
             index: HashMap::new(),
             last_read_order: 0,
@@ -512,16 +512,15 @@ impl FetchSession {
     }
 
     /// Returns the partitions that a request must read, in read order.
-    fn begin_request(&mut self, terms: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
+    fn begin_request(&mut self, params: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
         let count = self.partitions.len();
         let mut due = (now_ms
             .saturating_sub(self.swept_ms)
             .min(IDLE_REREAD_INTERVAL_MS)
             * count as u64
             / IDLE_REREAD_INTERVAL_MS) as usize;
-        if self.viewpoint != terms.viewpoint || self.is_privileged != terms.is_privileged {
-            (self.viewpoint, self.is_privileged, due) =
-                (terms.viewpoint, terms.is_privileged, count);
+        if self.reader != params.reader || self.is_privileged != params.is_privileged {
+            (self.reader, self.is_privileged, due) = (params.reader, params.is_privileged, count);
         }
         if due > 0 {
             for at in self.sweep_at..self.sweep_at + due {

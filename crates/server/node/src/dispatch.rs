@@ -1,8 +1,8 @@
 //! The table of served APIs. [`ottla_data_plane::dispatch`] looks up each request in it.
 //!
 //! The handlers are in two crates. Those of running producers and consumers are in
-//! [`ottla_data_plane::handlers`], which is optimized for speed. The others are in this crate, which
-//! is optimized for size. The table is here because only this crate sees both.
+//! [`ottla_data_plane::handlers`], which is optimized for speed. The others are in this crate,
+//! which is optimized for size. The table is here because only this crate sees both.
 //!
 //! ApiVersions and the fuzz targets derive from [`SERVED`], and a test compares the table in
 //! `docs/reference/compatibility.md` with it. To serve another API, add a row, sorted by name, and

@@ -53,7 +53,7 @@ const CLIENT: SessionParams = SessionParams {
     uses_topic_ids: false,
     is_privileged: false,
     owner: None,
-    viewpoint: CONSUMER,
+    reader: CONSUMER,
 };
 
 fn new_session(sessions: &FetchSessions, count: i32, now_ms: u64) -> i32 {
@@ -353,10 +353,7 @@ fn partitions_are_still_found_after_others_were_forgotten() {
 
 #[test]
 fn changed_acls_or_reader_kind_wake_all_partitions() {
-    let seen_from = |viewpoint| SessionParams {
-        viewpoint,
-        ..CLIENT
-    };
+    let seen_from = |reader| SessionParams { reader, ..CLIENT };
     for (terms, count) in [
         (CLIENT, 0),
         (

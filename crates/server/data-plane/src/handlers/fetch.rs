@@ -37,6 +37,7 @@ use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::partition::{FetchOutcome, FetchParams, Partition};
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Read};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::{
@@ -65,20 +66,23 @@ pub const LEADER_EPOCH_WAIT_MS: u32 = 50;
 /// A consumer that has waited for the disk this often gets the records that are ready, if any.
 const MAX_DISK_WAITS_WITH_RECORDS: usize = 3;
 
+/// The result of reading all partitions of a request once.
 pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
+    /// The size of the records in `results`.
     bytes: usize,
     /// The bytes that count towards `min_bytes`. Unlike `bytes`, they include first batches that
     /// are left out because they exceed a limit.
     available_bytes: usize,
     /// Whether to respond at once, because a partition has an error or a backlog in an older
     /// segment, or the reader's log diverged.
-    urgent: bool,
+    is_urgent: bool,
     /// Whether the follower has newer partition metadata than this broker.
-    is_early: bool,
+    is_follower_ahead: bool,
     /// The session partitions where the reader has caught up, as (index in the request, wake-up
     /// count before the read).
-    exhausted: Vec<(usize, u64)>,
+    caught_up: Vec<(usize, u64)>,
+    /// The loads that this pass has started for records that are not in the page cache.
     cold: ColdReads,
 }
 
@@ -103,9 +107,10 @@ pub struct FetchLimits {
     /// The client can read from followers.
     reads_followers: bool,
     /// The rack and listener of a client that wants to read from a replica in its rack.
-    place: Option<(String, Arc<str>)>,
+    rack_and_listener: Option<(String, Arc<str>)>,
 }
 
+/// The entry point for the API table. [`crate::handlers`] explains why it is not async.
 pub fn serve<'a>(broker: &'a Arc<Broker>, ctx: &'a RequestContext, body: Bytes) -> ReplyFuture<'a> {
     respond(broker, ctx, body, handle)
 }
@@ -135,46 +140,19 @@ pub fn open_fetch_context(
     request: &FetchRequest,
 ) -> Result<(FetchContext, FetchLimits), ErrorCode> {
     let by_id = ctx.api_version >= 13;
-    let key = |name: &str, id| {
-        if by_id {
-            TopicKey::Id(id)
-        } else {
-            TopicKey::Name(name.into())
-        }
-    };
-    let mut forgotten = Vec::new();
-    for topic in &request.forgotten_topics_data {
-        forgotten.extend(
-            std::iter::repeat(key(&topic.topic, topic.topic_id))
-                .zip(topic.partitions.iter().copied()),
-        );
-    }
-    let mut requested = Vec::with_capacity(
-        request
-            .topics
-            .iter()
-            .map(|topic| topic.partitions.len())
-            .sum(),
-    );
-    for topic in &request.topics {
-        let topic_key = key(&topic.topic, topic.topic_id);
-        requested.extend(topic.partitions.iter().map(|partition| PartitionFetch {
-            topic: topic_key.clone(),
-            partition: partition.partition,
-            current_leader_epoch: partition.current_leader_epoch,
-            fetch_offset: partition.fetch_offset,
-            last_fetched_epoch: partition.last_fetched_epoch,
-            log_start_offset: partition.log_start_offset,
-            max_bytes: partition.partition_max_bytes,
-        }));
-    }
+    let forgotten = forgotten_partitions(request, by_id);
+    let requested = requested_partitions(request, by_id);
+
     let now_ms = broker.clock.monotonic_ms();
-    let (replica_id, broker_epoch) = match &request.replica_state {
-        state if ctx.api_version >= 15 => (state.replica_id, state.replica_epoch),
-        _ => (request.replica_id, -1),
+    let (replica_id, broker_epoch) = if ctx.api_version >= 15 {
+        let state = &request.replica_state;
+        (state.replica_id, state.replica_epoch)
+    } else {
+        (request.replica_id, -1)
     };
     let follower = (replica_id >= 0).then_some((replica_id, broker_epoch));
     ctx.connection.set_fetches_as_follower(follower.is_some());
+
     let is_privileged =
         follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
     let is_peer = replica_id == DEBUGGING_REPLICA
@@ -184,6 +162,7 @@ pub fn open_fetch_context(
     if is_privileged || is_peer {
         ctx.exempt_from_quotas();
     }
+
     let owner = broker
         .access(ctx)
         .is_restricted()
@@ -194,39 +173,42 @@ pub fn open_fetch_context(
         _ => FetchIsolation::HighWatermark,
     };
     let reads_followers = ctx.api_version >= 11 || replica_id == DEBUGGING_REPLICA;
-    let place =
+    let rack_and_listener =
         (follower.is_none() && !request.rack_id.is_empty() && has_rack_aware_selector(broker))
             .then(|| (request.rack_id.clone(), Arc::clone(&ctx.listener_name)));
-    let viewpoint = ReaderProperties {
+
+    let reader = ReaderProperties {
         isolation,
         follower,
         registered_epoch: follower.and_then(|(id, _)| registered_epoch(broker, id)),
         reads_followers,
-        place: place.clone(),
+        place: rack_and_listener.clone(),
         rights: broker.access(ctx).basis(),
     };
-    let terms = SessionParams {
+    let session_params = SessionParams {
         uses_topic_ids: by_id,
         is_privileged,
         owner,
-        viewpoint,
+        reader,
     };
     let context = broker.fetch_sessions.open(
         request.session_id,
         request.session_epoch,
-        terms,
+        session_params,
         requested,
         &forgotten,
         now_ms,
     )?;
+
     let max_bytes =
         usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
-    let burst = if is_client {
+    let quota_max_bytes = if is_client {
         broker.quotas.max_fetch_burst_bytes(ctx)
     } else {
         None
     };
-    let max_bytes = max_bytes.min(burst.unwrap_or(usize::MAX));
+    let max_bytes = max_bytes.min(quota_max_bytes.unwrap_or(usize::MAX));
+
     let limits = FetchLimits {
         max_bytes,
         min_bytes: usize::try_from(request.min_bytes)
@@ -239,11 +221,54 @@ pub fn open_fetch_context(
         is_peer,
         is_client,
         reads_followers,
-        place,
+        rack_and_listener,
     };
     Ok((context, limits))
 }
 
+/// Returns the partitions that the request adds to its session or changes in it.
+fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<PartitionFetch> {
+    let count = request
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
+    let mut requested = Vec::with_capacity(count);
+
+    for topic in &request.topics {
+        let key = topic_key(&topic.topic, topic.topic_id, by_id);
+        requested.extend(topic.partitions.iter().map(|partition| PartitionFetch {
+            topic: key.clone(),
+            partition: partition.partition,
+            current_leader_epoch: partition.current_leader_epoch,
+            fetch_offset: partition.fetch_offset,
+            last_fetched_epoch: partition.last_fetched_epoch,
+            log_start_offset: partition.log_start_offset,
+            max_bytes: partition.partition_max_bytes,
+        }));
+    }
+    requested
+}
+
+/// Returns the partitions that the request removes from its session.
+fn forgotten_partitions(request: &FetchRequest, by_id: bool) -> Vec<(TopicKey, i32)> {
+    let mut forgotten = Vec::new();
+    for topic in &request.forgotten_topics_data {
+        let key = topic_key(&topic.topic, topic.topic_id, by_id);
+        forgotten.extend(std::iter::repeat(key).zip(topic.partitions.iter().copied()));
+    }
+    forgotten
+}
+
+fn topic_key(name: &str, id: Uuid, by_id: bool) -> TopicKey {
+    if by_id {
+        TopicKey::Id(id)
+    } else {
+        TopicKey::Name(name.into())
+    }
+}
+
+/// Returns the broker epoch of `broker_id`, or `None` if it is fenced or not registered.
 pub fn registered_epoch(broker: &Broker, broker_id: i32) -> Option<i64> {
     let image = broker.replicas.host().image();
     image
@@ -257,6 +282,7 @@ pub fn has_rack_aware_selector(broker: &Broker) -> bool {
     broker.config().value("replica.selector.class").as_str() == Some(RACK_AWARE_SELECTOR)
 }
 
+/// Reads the partitions, applies the fetch quota, updates the session, and builds the response.
 pub async fn serve_fetch(
     broker: &Broker,
     ctx: &RequestContext,
@@ -264,7 +290,7 @@ pub async fn serve_fetch(
     limits: &FetchLimits,
 ) -> FetchResponse {
     let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
-    if pass.urgent && remote::needs_remote_read(&pass) {
+    if pass.is_urgent && remote::needs_remote_read(&pass) {
         // Boxed, so that the remote path does not enlarge the future of every fetch.
         Box::pin(remote::complete_fetch(
             broker,
@@ -277,8 +303,9 @@ pub async fn serve_fetch(
         .await;
     }
     let ReadPass {
-        results, exhausted, ..
+        results, caught_up, ..
     } = pass;
+
     if ctx.account.is_some() && limits.is_client {
         let throttle_ms = broker.quotas.charge_fetch(ctx, response_bytes(&results));
         if throttle_ms > 0 {
@@ -289,15 +316,17 @@ pub async fn serve_fetch(
             };
         }
     }
+
     let (session_id, results) =
         broker
             .fetch_sessions
             .close(context, results, broker.clock.monotonic_ms());
-    for (at, wake_ups) in exhausted {
-        if let Ok(partition) = &partitions[at] {
-            mark_idle(context, &context.wanted[at], partition, limits, wake_ups);
+    for (index, wake_ups) in caught_up {
+        if let Ok(partition) = &partitions[index] {
+            mark_idle(context, &context.wanted[index], partition, limits, wake_ups);
         }
     }
+
     let image = broker.image();
     match limits.follower {
         None => record_fetch_metrics(broker, &image, &results),
@@ -306,7 +335,7 @@ pub async fn serve_fetch(
     build_response(broker, &image, ctx, session_id, results)
 }
 
-/// Marks a partition idle in the session until its wake-up count exceeds `count_wake_ups`.
+/// Marks a partition idle in the session until its wake-up count exceeds `wake_ups`.
 pub fn mark_idle(
     context: &FetchContext,
     wanted: &PartitionFetch,
@@ -325,6 +354,7 @@ pub fn mark_idle(
             partition.mark_follower_idle(&follower, wanted.fetch_offset, || context.rest(wanted))
         }
     };
+
     if let Some(watch) = watch {
         partition
             .waiters(limits.follower.is_some())
@@ -342,33 +372,40 @@ pub async fn read_or_wait(
 ) -> (ReadPass, Vec<PartitionLookup>) {
     let mut partitions = look_up_partitions(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
-    let mut is_over =
+    let mut is_last_read =
         limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
+    // Created on the first wait, because many requests are answered without one.
     let mut waiting = None;
     // The number of partitions with which the waiter is already registered.
     let mut registered = 0;
     // Stays true while the follower's epoch is ahead, as its fetch offset is not yet recorded.
     let mut is_first = true;
-    let mut is_hurried = false;
+    let mut must_respond = false;
+
     loop {
-        let seen = count_wake_ups(&partitions[registered..], is_follower);
+        let wake_ups_before_read = count_wake_ups(&partitions[registered..], is_follower);
         let mut pass = read_partitions(broker, context, &partitions, limits, is_first);
+
+        // A consumer waits for records that are not in the page cache. A follower does so only if
+        // it would otherwise get an empty response at once.
         if !pass.cold.is_empty() && (!is_follower || (limits.max_wait_ms == 0 && pass.bytes == 0)) {
             pass = Box::pin(wait_for_disk(ctx, limits, pass, || {
                 read_partitions(broker, context, &partitions, limits, false)
             }))
             .await;
-            is_over |= !pass.cold.is_empty();
+            is_last_read |= !pass.cold.is_empty();
         }
-        if is_over
-            || pass.urgent
+
+        if is_last_read
+            || pass.is_urgent
             || pass.available_bytes >= limits.min_bytes
-            || (is_hurried && !pass.is_early)
+            || (must_respond && !pass.is_follower_ahead)
         {
             return (pass, partitions);
         }
-        is_first = pass.is_early;
-        let max_wait_ms = if pass.is_early {
+
+        is_first = pass.is_follower_ahead;
+        let max_wait_ms = if pass.is_follower_ahead {
             limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS)
         } else {
             limits.max_wait_ms
@@ -376,7 +413,8 @@ pub async fn read_or_wait(
         let cold = std::mem::take(&mut pass.cold);
         // Free the results before waiting, because thousands of requests may wait at once.
         drop(pass);
-        let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
+
+        let (waiter, wait_started, registrations) = waiting.get_or_insert_with(|| {
             let waiter = Waiter::new();
             context.wake_on_change(&waiter);
             (
@@ -388,9 +426,10 @@ pub async fn read_or_wait(
         for partition in partitions[registered..].iter().flatten() {
             registrations.push(partition.waiters(is_follower).register(waiter));
         }
+
         // Wait only if nothing was appended before the waiter was registered; otherwise read again.
-        if count_wake_ups(&partitions[registered..], is_follower) == seen {
-            let asleep = Instant::now();
+        if count_wake_ups(&partitions[registered..], is_follower) == wake_ups_before_read {
+            let started = Instant::now();
             let _waiting = broker.metrics.requests.waits(ctx.api);
             let woken = async {
                 tokio::select! {
@@ -399,14 +438,18 @@ pub async fn read_or_wait(
                     () = cold.first_finished() => {}
                 }
             };
-            is_over =
-                tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), woken)
-                    .await
-                    .is_err();
-            ctx.waited.add(asleep.elapsed());
+            is_last_read = tokio::time::timeout_at(
+                *wait_started + Duration::from_millis(max_wait_ms.into()),
+                woken,
+            )
+            .await
+            .is_err();
+            ctx.waited.add(started.elapsed());
         }
+
+        // Add the session partitions that changed during the wait.
         registered = partitions.len();
-        is_hurried |= context.take_changed();
+        must_respond |= context.take_changed();
         if context.wanted.len() > registered {
             partitions.extend(look_up_partitions(
                 broker,
@@ -426,11 +469,13 @@ async fn wait_for_disk(
     read: impl Fn() -> ReadPass,
 ) -> ReadPass {
     let mut awaited = Vec::new();
+
     // A peer would conclude from an empty response that this replica lacks the records.
     while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || limits.is_peer) {
-        let asleep = Instant::now();
+        let started = Instant::now();
         let is_loaded = pass.cold.wait().await;
-        ctx.waited.add(asleep.elapsed());
+        ctx.waited.add(started.elapsed());
+
         awaited.push(pass.cold);
         pass = read();
         if pass.bytes > 0 && (!is_loaded || awaited.len() >= MAX_DISK_WAITS_WITH_RECORDS) {
@@ -458,12 +503,14 @@ pub fn look_up_partitions(
     if limits.follower.is_some() && !limits.is_privileged {
         return vec![Err(ErrorCode::TopicAuthorizationFailed); wanted.len()];
     }
+
     // The replica manager's image has a new topic slightly before the published image.
     let image = if limits.follower.is_some() {
         broker.replicas.image()
     } else {
         broker.image()
     };
+
     let mut partitions: Vec<_> = wanted
         .iter()
         .map(|wanted| match &wanted.topic {
@@ -482,9 +529,11 @@ pub fn look_up_partitions(
             }
         })
         .collect();
+
     if access.is_restricted() && limits.is_client {
         deny_unreadable(access, &image, wanted, &mut partitions);
     }
+
     partitions
 }
 
@@ -497,8 +546,8 @@ pub fn deny_unreadable(
     partitions: &mut [PartitionLookup],
 ) {
     let mut start = 0;
-    for of_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
-        let name = match &of_topic[0].topic {
+    for same_topic in wanted.chunk_by(|a, b| a.topic == b.topic) {
+        let name = match &same_topic[0].topic {
             TopicKey::Name(name) => Ok(&**name),
             TopicKey::Id(id) => image
                 .topics
@@ -506,14 +555,16 @@ pub fn deny_unreadable(
                 .map(|topic| topic.name.as_str())
                 .ok_or(ErrorCode::UnknownTopicId),
         };
-        if let Err(error) = name.and_then(|name| {
+        let allowed = name.and_then(|name| {
             access
-                .for_partitions(of_topic.len())
+                .for_partitions(same_topic.len())
                 .check(Read, Resource::topic(name))
-        }) {
-            partitions[start..][..of_topic.len()].fill(Err(error));
+        });
+
+        if let Err(error) = allowed {
+            partitions[start..][..same_topic.len()].fill(Err(error));
         }
-        start += of_topic.len();
+        start += same_topic.len();
     }
 }
 
@@ -529,14 +580,17 @@ pub fn read_partitions(
         results: Vec::with_capacity(partitions.len()),
         bytes: 0,
         available_bytes: 0,
-        urgent: false,
-        is_early: false,
-        exhausted: Vec::new(),
+        is_urgent: false,
+        is_follower_ahead: false,
+        caught_up: Vec::new(),
         cold: ColdReads::default(),
     };
+
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = count_wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
-        if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
+
+        // Redirect a consumer to a replica in its rack, instead of returning records.
+        if let (Ok(partition), Some((rack, listener))) = (partition, &limits.rack_and_listener)
             && let Some(replica) = partition.preferred_replica(&Reader {
                 rack,
                 listener,
@@ -544,7 +598,7 @@ pub fn read_partitions(
             })
             && let Ok(log) = partition.log()
         {
-            pass.urgent = true;
+            pass.is_urgent = true;
             let data = PartitionData {
                 partition_index: wanted.partition,
                 high_watermark: log.high_watermark(),
@@ -557,6 +611,7 @@ pub fn read_partitions(
             pass.results.push((wanted.topic.clone(), data));
             continue;
         }
+
         let outcome = partition
             .as_ref()
             .map_err(|error| *error)
@@ -573,41 +628,32 @@ pub fn read_partitions(
                     pass.cold.reserved_bytes
                 };
                 let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
-                pass.cold
-                    .read(partition, params.max_bytes, || match limits.follower {
-                        None if partition.is_stalled() && limits.is_client => {
-                            partition.fetch_while_stalled()
-                        }
-                        // A repair would take a storage error for damage on this replica.
-                        None if partition.is_stalled() => Err(ErrorCode::ReplicaNotAvailable),
-                        None if partition.check_not_deposed().is_err() && limits.is_client => {
-                            Err(ErrorCode::NotLeaderOrFollower)
-                        }
-                        None if limits.is_client => {
-                            partition.fetch_as_consumer(&params, limits.reads_followers)
-                        }
-                        None => partition.fetch_from_replica(&params),
-                        Some((replica_id, broker_epoch)) => {
-                            let follower = FollowerFetch {
-                                replica_id,
-                                broker_epoch,
-                                log_start_offset: wanted.log_start_offset,
-                            };
-                            partition
-                                .fetch_as_follower(&params, &follower, is_first)
-                                .map(|outcome| {
-                                    apply_replication_quota(broker, partition, replica_id, outcome)
-                                })
-                        }
-                    })
+
+                pass.cold.read(partition, params.max_bytes, || {
+                    let Some((replica_id, broker_epoch)) = limits.follower else {
+                        return read_as_client_or_peer(partition, &params, limits);
+                    };
+                    let follower = FollowerFetch {
+                        replica_id,
+                        broker_epoch,
+                        log_start_offset: wanted.log_start_offset,
+                    };
+                    partition
+                        .fetch_as_follower(&params, &follower, is_first)
+                        .map(|outcome| {
+                            apply_replication_quota(broker, partition, replica_id, outcome)
+                        })
+                })
             });
+
         let data = match outcome {
             Ok(FetchOutcome::Data(info)) => {
                 if context.is_incremental()
                     && is_caught_up(&info, wanted.fetch_offset, limits.isolation)
                 {
-                    pass.exhausted.push((pass.results.len(), wake_ups));
+                    pass.caught_up.push((pass.results.len(), wake_ups));
                 }
+
                 // A cold partition keeps its share of the limit, so there may be nothing to send
                 // yet.
                 if pass.bytes > 0 || !info.first_entry_incomplete {
@@ -615,7 +661,7 @@ pub fn read_partitions(
                     if pass.available_bytes < limits.min_bytes
                         && let Ok(partition) = partition
                     {
-                        pass.urgent |=
+                        pass.is_urgent |=
                             partition.has_backlog(&info, wanted.fetch_offset, limits.isolation);
                     }
                 }
@@ -628,7 +674,7 @@ pub fn read_partitions(
                 log_start_offset,
                 last_stable_offset,
             }) => {
-                pass.urgent = true;
+                pass.is_urgent = true;
                 PartitionData {
                     partition_index: wanted.partition,
                     high_watermark,
@@ -645,9 +691,11 @@ pub fn read_partitions(
                 }
             }
             Err(error) => {
-                let is_early = error == ErrorCode::UnknownLeaderEpoch && limits.follower.is_some();
-                pass.is_early |= is_early;
-                pass.urgent |= !is_early;
+                let is_follower_ahead =
+                    error == ErrorCode::UnknownLeaderEpoch && limits.follower.is_some();
+                pass.is_follower_ahead |= is_follower_ahead;
+                pass.is_urgent |= !is_follower_ahead;
+
                 PartitionData {
                     partition_index: wanted.partition,
                     error_code: error.code(),
@@ -659,9 +707,35 @@ pub fn read_partitions(
                 }
             }
         };
+
         pass.results.push((wanted.topic.clone(), data));
     }
+
     pass
+}
+
+#[inline]
+fn read_as_client_or_peer(
+    partition: &Partition,
+    params: &FetchParams,
+    limits: &FetchLimits,
+) -> Result<FetchOutcome, ErrorCode> {
+    if partition.is_stalled() {
+        return if limits.is_client {
+            partition.fetch_while_stalled()
+        } else {
+            // A repair would mistake a storage error for damage on this replica.
+            Err(ErrorCode::ReplicaNotAvailable)
+        };
+    }
+
+    if !limits.is_client {
+        return partition.fetch_from_replica(params);
+    }
+    if partition.check_not_deposed().is_err() {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    partition.fetch_as_consumer(params, limits.reads_followers)
 }
 
 /// Returns a partition's read parameters, given that the response already holds `bytes` of records.
@@ -697,9 +771,9 @@ pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize
         aborted_transactions: info.aborted_transactions.map(|aborted| {
             aborted
                 .into_iter()
-                .map(|it| AbortedTransaction {
-                    producer_id: it.producer_id,
-                    first_offset: it.first_offset,
+                .map(|transaction| AbortedTransaction {
+                    producer_id: transaction.producer_id,
+                    first_offset: transaction.first_offset,
                     ..Default::default()
                 })
                 .collect()
@@ -777,12 +851,13 @@ pub fn record_fetch_metrics(
     image: &MetadataImage,
     results: &[(TopicKey, PartitionData)],
 ) {
-    for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
-        let Some(topic) = find_topic(image, &of_topic[0].0) else {
+    for same_topic in results.chunk_by(|a, b| a.0 == b.0) {
+        let Some(topic) = find_topic(image, &same_topic[0].0) else {
             continue;
         };
+
         let counters = broker.metrics.topics.of(&topic.name);
-        for (_, data) in of_topic {
+        for (_, data) in same_topic {
             let bytes = data.records.as_ref().map_or(0, Records::len);
             counters.fetched((data.error_code == ErrorCode::None.code()).then_some(bytes));
         }
@@ -802,14 +877,19 @@ pub fn record_replicated_bytes(
             let image = broker.replicas.host().image();
             let registration =
                 find_topic(&image, topic).and_then(|topic| topic.partition(data.partition_index));
-            broker.replicas.host().counters.outgoing.add(
-                bytes,
-                registration.is_some_and(|it| it.adding_replicas.contains(&follower)),
-            );
+            let is_reassignment =
+                registration.is_some_and(|partition| partition.adding_replicas.contains(&follower));
+            broker
+                .replicas
+                .host()
+                .counters
+                .outgoing
+                .add(bytes, is_reassignment);
         }
     }
 }
 
+/// Groups the results by topic. Since version 16, wrong-leader errors also name the current leader.
 pub fn build_response(
     broker: &Broker,
     image: &MetadataImage,
@@ -821,15 +901,17 @@ pub fn build_response(
         session_id,
         ..Default::default()
     };
+
     let mut leaders = Vec::new();
-    let mut current: Option<TopicKey> = None;
+    let mut current_topic: Option<TopicKey> = None;
+
     for (topic, mut data) in results {
-        let stale = [
+        let has_stale_leader = [
             ErrorCode::NotLeaderOrFollower.code(),
             ErrorCode::FencedLeaderEpoch.code(),
         ]
         .contains(&data.error_code);
-        if ctx.api_version >= 16 && stale {
+        if ctx.api_version >= 16 && has_stale_leader {
             let leader = find_topic(image, &topic).and_then(|topic| {
                 leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index)
             });
@@ -844,9 +926,10 @@ pub fn build_response(
                 leaders.push(leader_id);
             }
         }
-        if current.as_ref() != Some(&topic) {
+
+        if current_topic.as_ref() != Some(&topic) {
             let (name, topic_id) = match &topic {
-                TopicKey::Name(name) => (name.to_string(), ottla_wire::common::uuid::Uuid::ZERO),
+                TopicKey::Name(name) => (name.to_string(), Uuid::ZERO),
                 TopicKey::Id(id) => (String::new(), *id),
             };
             response.responses.push(FetchableTopicResponse {
@@ -854,12 +937,13 @@ pub fn build_response(
                 topic_id,
                 ..Default::default()
             });
-            current = Some(topic);
+            current_topic = Some(topic);
         }
         if let Some(last) = response.responses.last_mut() {
             last.partitions.push(data);
         }
     }
+
     if ctx.api_version >= 16 {
         response.node_endpoints = leader_endpoints::resolve_endpoints(
             image,

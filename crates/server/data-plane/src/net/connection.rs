@@ -87,7 +87,7 @@ pub(crate) async fn serve_secured(
 
     let serving = async move {
         // If one of several disks stalls, the broker closes its followers' connections through a
-        // duplicate of each socket. It must be made before the handshake takes the stream.
+        // duplicate of each socket. The duplicate must be made before TLS wraps the socket.
         let may_be_follower = |config: Arc<BrokerConfig>| {
             config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name
         };
@@ -176,7 +176,7 @@ async fn serve_requests(
                                      current metadata");
         }
 
-        // Reborrow, because the `async move` block would otherwise take both for good.
+        // Reborrow both, so that the `async move` block leaves them to the next iteration.
         let socket = &mut *socket;
         let session = session.as_deref_mut();
 
@@ -272,8 +272,8 @@ fn warn_invalid_data(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Di
     match node.warning_limiter.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),
         Some(suppressed) => warn!(
-            "closing the connection from {address}: {error} ({suppressed} more were closed since the \
-             last warnings)"
+            "closing the connection from {address}: {error} ({suppressed} more were closed since \
+             the last warnings)"
         ),
         None => debug!("closing the connection from {address}: {error}"),
     }

@@ -37,7 +37,7 @@ pub(super) async fn complete_fetch(
     pass: &mut ReadPass,
     partitions: &mut Vec<PartitionLookup>,
 ) {
-    let Some(reads) = broker
+    let Some(remote_reads) = broker
         .remote_reads
         .as_ref()
         .filter(|_| limits.follower.is_none())
@@ -45,17 +45,22 @@ pub(super) async fn complete_fetch(
         add_offsets(pass, partitions);
         return;
     };
+
     let waiter = Waiter::new();
-    let mut round = RequestReads::new(reads, &waiter, limits.max_bytes);
-    round.skips_cache = limits.is_peer;
-    let deadline = Instant::now() + round.max_wait;
-    if add_remote_records(&mut round, context, partitions, limits, pass)
-        && round.wait_deadline().is_none()
+    let mut reads = RequestReads::new(remote_reads, &waiter, limits.max_bytes);
+    reads.skips_cache = limits.is_peer;
+    let deadline = Instant::now() + reads.max_wait;
+
+    if add_remote_records(&mut reads, context, partitions, limits, pass)
+        && reads.wait_deadline().is_none()
     {
-        return yield_to_other_requests(&round, ctx).await;
+        return yield_to_other_requests(&reads, ctx).await;
     }
+
     context.wake_on_change(&waiter);
-    let (mut registrations, mut registered, mut is_over) = (Vec::new(), 0, false);
+    let mut registrations = Vec::new();
+    let mut registered = 0;
+    let mut is_timed_out = false;
     loop {
         registrations.extend(
             partitions[registered..]
@@ -64,21 +69,21 @@ pub(super) async fn complete_fetch(
                 .map(|partition| partition.register(&waiter)),
         );
         registered = partitions.len();
+
         *pass = read_partitions(broker, context, partitions, limits, false);
-        let is_due = add_remote_records(&mut round, context, partitions, limits, pass);
-        let wait_deadline = round.wait_deadline().filter(|_| is_due);
-        if (is_due && wait_deadline.is_none()) || is_over {
-            return yield_to_other_requests(&round, ctx).await;
+        let should_respond = add_remote_records(&mut reads, context, partitions, limits, pass);
+        let wait_deadline = reads.wait_deadline().filter(|_| should_respond);
+        if (should_respond && wait_deadline.is_none()) || is_timed_out {
+            return yield_to_other_requests(&reads, ctx).await;
         }
-        let (asleep, _waiting) = (Instant::now(), broker.metrics.requests.waits(ctx.api));
-        is_over = timeout_at(
-            wait_deadline.unwrap_or(deadline).min(deadline),
-            waiter.woken(),
-        )
-        .await
-        .is_err()
-            || Instant::now() >= deadline;
-        ctx.waited.add(asleep.elapsed());
+
+        let started = Instant::now();
+        let _waiting = broker.metrics.requests.waits(ctx.api);
+        let wake_at = wait_deadline.unwrap_or(deadline).min(deadline);
+        is_timed_out =
+            timeout_at(wake_at, waiter.woken()).await.is_err() || Instant::now() >= deadline;
+        ctx.waited.add(started.elapsed());
+
         context.take_changed();
         partitions.extend(look_up_partitions(
             broker,
@@ -89,10 +94,10 @@ pub(super) async fn complete_fetch(
     }
 }
 
-async fn yield_to_other_requests(round: &RequestReads, ctx: &RequestContext) {
-    let asleep = Instant::now();
-    round.give_way().await;
-    ctx.waited.add(asleep.elapsed());
+async fn yield_to_other_requests(reads: &RequestReads, ctx: &RequestContext) {
+    let started = Instant::now();
+    reads.give_way().await;
+    ctx.waited.add(started.elapsed());
 }
 
 /// Adds the log start offset and high watermark, which a follower needs to rebuild its log.
@@ -104,8 +109,8 @@ fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
         .filter(|((_, data), _)| is_remote(data))
     {
         if let Ok(log) = partition.clone().and_then(|partition| partition.log()) {
-            (data.high_watermark, data.log_start_offset) =
-                (log.high_watermark(), log.log_start_offset());
+            data.high_watermark = log.high_watermark();
+            data.log_start_offset = log.log_start_offset();
         }
     }
 }
@@ -115,40 +120,41 @@ fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
 ///
 /// A failed remote read does not complete the fetch, because the consumer would retry in a loop.
 fn add_remote_records(
-    round: &mut RequestReads,
+    reads: &mut RequestReads,
     context: &FetchContext,
     partitions: &[PartitionLookup],
     limits: &FetchLimits,
     pass: &mut ReadPass,
 ) -> bool {
-    let mut is_due = pass.bytes >= limits.min_bytes.max(1);
-    let (mut bytes, mut has_remote_records) = (0, false);
-    for (at, (_, data)) in pass.results.iter_mut().enumerate() {
+    let mut should_respond = pass.bytes >= limits.min_bytes.max(1);
+    let mut bytes = 0;
+    let mut has_remote_records = false;
+
+    for (index, (_, data)) in pass.results.iter_mut().enumerate() {
         let size = |data: &PartitionData| data.records.as_ref().map_or(0, Records::len);
-        match &partitions[at] {
+        match &partitions[index] {
             Ok(partition) if is_remote(data) => {
-                match round.fetch(
-                    at,
-                    partition,
-                    &fetch_params(&context.wanted[at], limits, bytes),
-                ) {
+                let params = fetch_params(&context.wanted[index], limits, bytes);
+                match reads.fetch(index, partition, &params) {
                     Ok(info) => *data = to_partition_data(data.partition_index, info, &mut bytes),
                     Err(error) => data.error_code = error.code(),
                 }
                 has_remote_records |= size(data) > 0;
             }
+            // Remote records of earlier partitions have used up the room for these local ones.
             _ if has_remote_records
-                && size(data) > fetch_params(&context.wanted[at], limits, bytes).max_bytes =>
+                && size(data) > fetch_params(&context.wanted[index], limits, bytes).max_bytes =>
             {
                 data.records = Some(Records::default());
             }
             _ => {
                 bytes += size(data);
-                is_due |= data.error_code != 0
+                should_respond |= data.error_code != 0
                     || data.preferred_read_replica >= 0
                     || data.diverging_epoch.epoch >= 0;
             }
         }
     }
-    is_due || (has_remote_records && !round.is_reading())
+
+    should_respond || (has_remote_records && !reads.is_reading())
 }
