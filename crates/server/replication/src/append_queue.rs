@@ -24,7 +24,8 @@ const LONG_APPEND_MS: u64 = 2;
 /// Limits the number of expensive appends that run concurrently.
 pub struct AppendQueue {
     clock: Arc<dyn Clock>,
-    heavy: Semaphore,
+    /// Each expensive append holds one of these.
+    permits: Semaphore,
     inflaters: InflaterPool,
     /// `log.trust.compressed.batches`.
     trusts_compressed_batches: bool,
@@ -33,16 +34,14 @@ pub struct AppendQueue {
 impl AppendQueue {
     /// Creates a queue that allows one concurrent expensive append per CPU.
     pub fn new(clock: Arc<dyn Clock>) -> AppendQueue {
-        AppendQueue::with_permits(
-            clock,
-            std::thread::available_parallelism().map_or(1, usize::from),
-        )
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        AppendQueue::with_permits(clock, cpus)
     }
 
-    fn with_permits(clock: Arc<dyn Clock>, turns: usize) -> AppendQueue {
+    fn with_permits(clock: Arc<dyn Clock>, permits: usize) -> AppendQueue {
         AppendQueue {
             clock,
-            heavy: Semaphore::new(turns),
+            permits: Semaphore::new(permits),
             inflaters: InflaterPool::default(),
             trusts_compressed_batches: false,
         }
@@ -99,15 +98,17 @@ impl AppendQueue {
         if is_heavy {
             return self.run_heavy(|| append(content)).await;
         }
+
         let appended = append(content);
+
         // A request may hold a thousand batches that each decompress in under a millisecond, so
         // yield at every clock tick.
-        let long_ms = if matches!(content, BatchInspection::Inflated { .. }) {
+        let yield_after_ms = if matches!(content, BatchInspection::Inflated { .. }) {
             1
         } else {
             LONG_APPEND_MS
         };
-        if self.clock.monotonic_ms().saturating_sub(started_ms) >= long_ms {
+        if self.clock.monotonic_ms().saturating_sub(started_ms) >= yield_after_ms {
             tokio::task::yield_now().await;
         }
         appended
@@ -120,14 +121,11 @@ impl AppendQueue {
         batch: &BatchView<'_>,
         known: Option<&BatchInspection>,
     ) -> (BatchInspection, bool) {
-        let Some(codec) = batch
-            .header()
-            .compression()
-            .ok()
-            .filter(|&codec| codec != Compression::None)
-        else {
+        let compression = batch.header().compression().ok();
+        let Some(codec) = compression.filter(|&codec| codec != Compression::None) else {
             return (BatchInspection::Unknown, false);
         };
+
         let content = match known {
             Some(content) => *content,
             None if self.trusts_compressed_batches
@@ -140,24 +138,27 @@ impl AppendQueue {
             }
             None => self.inflaters.inspect(batch),
         };
+
         let is_recompressed = || {
             partition
                 .log()
                 .is_ok_and(|log| log.config().compression_type.recompress(codec).is_some())
         };
-        match content {
-            BatchInspection::Inflated { size_bytes, .. } => (
-                content,
-                size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed(),
-            ),
-            BatchInspection::Unknown | BatchInspection::Trusted => (content, true),
-        }
+        let is_heavy = match content {
+            BatchInspection::Inflated { size_bytes, .. } => {
+                size_bytes > HEAVY_RECOMPRESSION_BYTES && is_recompressed()
+            }
+            // The bounded inspection did not get through the batch, so the append decompresses it.
+            BatchInspection::Unknown | BatchInspection::Trusted => true,
+        };
+        (content, is_heavy)
     }
 
+    /// Waits for a permit, and runs `append` while other threads take over this thread's tasks.
     #[doc(hidden)]
     pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // Appends to a hung disk may hold all permits, so stop waiting if a disk stalls.
-        let _turn = Box::pin(run_unless_stalled(is_any_stalled, self.heavy.acquire())).await;
+        let _permit = Box::pin(run_unless_stalled(is_any_stalled, self.permits.acquire())).await;
         tokio::task::block_in_place(append)
     }
 }

@@ -95,16 +95,15 @@ impl FollowerProgress {
     /// not restarted since its last fetch, and its log directory is online.
     fn may_join(&self, moment: &Moment<'_>) -> bool {
         let directory = moment.registration.directory(self.replica_id);
-        let registered = moment
-            .cluster
-            .broker(self.replica_id)
-            .filter(|broker| broker.is_active());
-        let registered =
-            registered.filter(|broker| directory.is_none_or(|id| broker.has_online_directory(id)));
-        registered.is_some_and(|broker| {
-            self.broker_epoch
+        let Some(broker) = moment.cluster.broker(self.replica_id) else {
+            return false;
+        };
+
+        broker.is_active()
+            && directory.is_none_or(|id| broker.has_online_directory(id))
+            && self
+                .broker_epoch
                 .is_some_and(|epoch| epoch == -1 || epoch == broker.epoch)
-        })
     }
 }
 
@@ -131,7 +130,7 @@ pub struct Followers {
     epoch_start_offset: i64,
     pending: Option<IsrChange>,
     /// The followers whose fetch sessions skip this partition as idle, or did so recently.
-    resting: Vec<(i32, Arc<Watch>)>,
+    idle: Vec<(i32, Arc<Watch>)>,
 }
 
 impl Followers {
@@ -140,15 +139,13 @@ impl Followers {
     pub fn register(&mut self, broker_id: i32, registration: &PartitionRegistration, is_new: bool) {
         self.progress
             .retain(|follower| registration.replicas.contains(&follower.replica_id));
-        for &replica_id in registration
-            .replicas
-            .iter()
-            .filter(|&&replica_id| replica_id != broker_id)
-        {
-            if self.of(replica_id).is_none() {
+
+        for &replica_id in &registration.replicas {
+            if replica_id != broker_id && self.progress_of(replica_id).is_none() {
                 self.progress.push(FollowerProgress::new(replica_id));
             }
         }
+
         if is_new {
             self.pending = None;
         }
@@ -164,25 +161,25 @@ impl Followers {
     ) {
         self.epoch_start_offset = epoch_start_offset;
         self.pending = None;
+
         for follower in &mut self.progress {
-            let known = if is_new_leader {
-                FollowerProgress::new(follower.replica_id)
-            } else {
-                *follower
-            };
             // A follower outside the ISR must not hold the high watermark back.
-            let since_ms = isr.contains(&follower.replica_id).then_some(now_ms);
-            let leader_end_at_last_fetch = if is_new_leader {
-                -1
+            let caught_up_ms = isr.contains(&follower.replica_id).then_some(now_ms);
+
+            *follower = if is_new_leader {
+                FollowerProgress {
+                    leader_end_at_last_fetch: -1,
+                    last_fetch_ms: None,
+                    last_caught_up_ms: caught_up_ms,
+                    ..FollowerProgress::new(follower.replica_id)
+                }
             } else {
-                epoch_start_offset
-            };
-            let last_fetch_ms = if is_new_leader { None } else { since_ms };
-            *follower = FollowerProgress {
-                leader_end_at_last_fetch,
-                last_fetch_ms,
-                last_caught_up_ms: since_ms,
-                ..known
+                FollowerProgress {
+                    leader_end_at_last_fetch: epoch_start_offset,
+                    last_fetch_ms: caught_up_ms,
+                    last_caught_up_ms: caught_up_ms,
+                    ..*follower
+                }
             };
         }
     }
@@ -191,20 +188,21 @@ impl Followers {
         self.epoch_start_offset
     }
 
-    fn of(&self, replica_id: i32) -> Option<&FollowerProgress> {
+    fn progress_of(&self, replica_id: i32) -> Option<&FollowerProgress> {
         self.progress
             .iter()
             .find(|follower| follower.replica_id == replica_id)
     }
 
     pub fn contains(&self, replica_id: i32) -> bool {
-        self.of(replica_id).is_some()
+        self.progress_of(replica_id).is_some()
     }
 
     /// Returns whether a follower refetches records that were available at its previous fetch.
     pub(crate) fn is_stuck(&self, replica_id: i32, fetch_offset: i64) -> bool {
-        self.of(replica_id).is_some_and(|it| {
-            it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset
+        self.progress_of(replica_id).is_some_and(|follower| {
+            follower.log_end_offset == fetch_offset
+                && follower.leader_end_at_last_fetch > fetch_offset
         })
     }
 
@@ -220,16 +218,20 @@ impl Followers {
             .cluster
             .broker(fetch.replica_id)
             .filter(|broker| !broker.fenced);
-        if fetch.broker_epoch != -1
-            && registered.is_some_and(|broker| broker.epoch > fetch.broker_epoch)
-        {
+        let has_stale_epoch = fetch.broker_epoch != -1
+            && registered.is_some_and(|broker| broker.epoch > fetch.broker_epoch);
+        if has_stale_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         let follower = self
             .progress
             .iter_mut()
-            .find(|follower| follower.replica_id == fetch.replica_id);
-        let follower = follower.ok_or(ErrorCode::NotLeaderOrFollower)?;
+            .find(|follower| follower.replica_id == fetch.replica_id)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+
+        // Under steady writes a follower may never reach the log end. If it has everything that the
+        // leader had at its previous fetch, it was caught up at that time.
         let caught_up_ms = if fetch_offset >= moment.log_end_offset {
             Some(moment.now_ms)
         } else if fetch_offset >= follower.leader_end_at_last_fetch {
@@ -237,6 +239,7 @@ impl Followers {
         } else {
             None
         };
+
         let progressed = Progressed {
             end: follower.log_end_offset != fetch_offset,
             start: follower.log_start_offset != fetch.log_start_offset,
@@ -260,28 +263,26 @@ impl Followers {
         if (moment.registration.isr.len() as i64) < moment.min_insync_replicas {
             return None;
         }
-        let counts = |follower: &&FollowerProgress| self.counts(follower, moment);
-        let ends = self
+
+        let slowest_end_offset = self
             .progress
             .iter()
             .filter(|follower| follower.log_end_offset < moment.log_end_offset)
-            .filter(counts);
-        Some(
-            ends.map(|follower| follower.log_end_offset)
-                .min()
-                .unwrap_or(moment.log_end_offset),
-        )
+            .filter(|follower| self.limits_high_watermark(follower, moment))
+            .map(|follower| follower.log_end_offset)
+            .min();
+        Some(slowest_end_offset.unwrap_or(moment.log_end_offset))
     }
 
-    fn counts(&self, follower: &FollowerProgress, moment: &Moment<'_>) -> bool {
+    fn limits_high_watermark(&self, follower: &FollowerProgress, moment: &Moment<'_>) -> bool {
         self.is_in_maximal_isr(follower.replica_id, moment)
             || (follower.is_caught_up(moment) && follower.may_join(moment))
     }
 
     /// Returns whether the high watermark waits for this follower.
     pub(crate) fn waits_for(&self, replica_id: i32, moment: &Moment<'_>) -> bool {
-        self.of(replica_id)
-            .is_some_and(|follower| self.counts(follower, moment))
+        self.progress_of(replica_id)
+            .is_some_and(|follower| self.limits_high_watermark(follower, moment))
     }
 
     fn is_in_maximal_isr(&self, replica_id: i32, moment: &Moment<'_>) -> bool {
@@ -293,10 +294,8 @@ impl Followers {
     }
 
     pub fn maximal_isr_len(&self, registration: &PartitionRegistration) -> usize {
-        self.pending
-            .as_ref()
-            .map_or(0, |change| change.isr.len())
-            .max(registration.isr.len())
+        let pending_len = self.pending.as_ref().map_or(0, |change| change.isr.len());
+        pending_len.max(registration.isr.len())
     }
 
     /// Returns the lowest log start offset of the replicas whose brokers are alive, for
@@ -315,11 +314,9 @@ impl Followers {
     }
 
     pub(super) fn min_log_start_offset(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
-        let chosen = self
-            .progress
+        self.progress
             .iter()
-            .filter(|follower| replicas.contains(&follower.replica_id));
-        chosen
+            .filter(|follower| replicas.contains(&follower.replica_id))
             .map(|follower| follower.log_start_offset)
             .fold(log_start_offset, i64::min)
     }
@@ -328,28 +325,29 @@ impl Followers {
     /// the reader should read from the leader. Sources: `ReplicaManager.findPreferredReadReplica`,
     /// `RackAwareReplicaSelector`.
     pub fn preferred_replica(&self, reader: &Reader<'_>, moment: &Moment<'_>) -> Option<i32> {
-        let is_near = |replica_id| {
+        let is_in_readers_rack = |replica_id| {
             let broker = moment
                 .cluster
                 .broker(replica_id)
                 .filter(|broker| !broker.fenced && broker.listener(reader.listener).is_some());
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(reader.rack))
         };
-        if is_near(moment.registration.leader) {
+        if is_in_readers_rack(moment.registration.leader) {
             return None;
         }
+
         let has_records = |follower: &&FollowerProgress| {
             follower.log_start_offset <= reader.fetch_offset
                 && reader.fetch_offset <= follower.log_end_offset
         };
-        let in_sync = self
+        let candidates = self
             .progress
             .iter()
-            .filter(|follower| moment.registration.isr.contains(&follower.replica_id));
-        let near = in_sync
+            .filter(|follower| moment.registration.isr.contains(&follower.replica_id))
             .filter(has_records)
-            .filter(|follower| is_near(follower.replica_id));
-        let best = near.max_by_key(|follower| {
+            .filter(|follower| is_in_readers_rack(follower.replica_id));
+
+        let best = candidates.max_by_key(|follower| {
             (
                 follower.log_end_offset,
                 follower.last_caught_up_ms,
@@ -378,14 +376,16 @@ impl Followers {
         if self.pending.is_some() || isr.contains(&replica_id) {
             return false;
         }
+
         let is_in_sync = |follower: &FollowerProgress| {
             follower.log_end_offset >= moment.high_watermark.max(self.epoch_start_offset)
                 && follower.is_caught_up(moment)
                 && follower.may_join(moment)
         };
-        if !self.of(replica_id).is_some_and(is_in_sync) {
+        if !self.progress_of(replica_id).is_some_and(is_in_sync) {
             return false;
         }
+
         self.propose(isr.iter().copied().chain([replica_id]).collect(), moment);
         true
     }
@@ -396,28 +396,31 @@ impl Followers {
         if self.pending.is_some() {
             return false;
         }
-        let stays = |replica_id| {
+
+        let stays_in_isr = |replica_id| {
             replica_id == broker_id
                 || self
-                    .of(replica_id)
+                    .progress_of(replica_id)
                     .is_some_and(|follower| follower.is_caught_up(moment))
         };
-        let isr: Vec<i32> = moment
+        let new_isr: Vec<i32> = moment
             .registration
             .isr
             .iter()
             .copied()
-            .filter(|&replica_id| stays(replica_id))
+            .filter(|&replica_id| stays_in_isr(replica_id))
             .collect();
-        if isr.len() == moment.registration.isr.len() {
+        if new_isr.len() == moment.registration.isr.len() {
             return false;
         }
-        self.propose(isr, moment);
+
+        self.propose(new_isr, moment);
         true
     }
 
+    /// Makes `isr` the pending change, which `isr_changes` sends to the controller.
     fn propose(&mut self, isr: Vec<i32>, moment: &Moment<'_>) {
-        let epoch = |replica_id| match self.of(replica_id) {
+        let broker_epoch = |replica_id| match self.progress_of(replica_id) {
             Some(follower) => follower.broker_epoch.unwrap_or(-1),
             // The leader has no follower state, so take its broker epoch from the metadata.
             None => moment
@@ -425,12 +428,13 @@ impl Followers {
                 .broker(replica_id)
                 .map_or(-1, |broker| broker.epoch),
         };
+
         self.pending = Some(IsrChange {
             leader_epoch: moment.registration.leader_epoch,
             partition_epoch: moment.registration.partition_epoch,
             isr: isr
                 .into_iter()
-                .map(|replica_id| (replica_id, epoch(replica_id)))
+                .map(|replica_id| (replica_id, broker_epoch(replica_id)))
                 .collect(),
         });
     }

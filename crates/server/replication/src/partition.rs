@@ -156,10 +156,9 @@ impl<L: ReplicaLog> Partition<L> {
                 .lock()
                 .push(topic_partition.clone());
         }
-        let (disk, agreement) = (
-            log.as_ref().and_then(|log| log.disk()),
-            LastCopyTracker::new(registration.leader_epoch),
-        );
+
+        let disk = log.as_ref().and_then(|log| log.disk());
+        let agreement = LastCopyTracker::new(registration.leader_epoch);
         let state = State {
             log,
             registration,
@@ -169,6 +168,7 @@ impl<L: ReplicaLog> Partition<L> {
             followers: None,
             tier_status: TierStatus::Unknown,
         };
+
         let partition = Partition {
             host: Arc::clone(host),
             topic_partition,
@@ -186,8 +186,9 @@ impl<L: ReplicaLog> Partition<L> {
             agreement,
             copy_state: CopyState::default(),
         };
-        let failed = partition.state_mut().take_role(&partition.host, true);
-        partition.note(failed);
+
+        let role_change = partition.state_mut().take_role(&partition.host, true);
+        partition.handle_log_result(role_change);
         partition
     }
 
@@ -252,6 +253,8 @@ impl<L: ReplicaLog> Partition<L> {
         })
     }
 
+    /// Runs `append` on the log with the current leader epoch, and wakes the requests that wait for
+    /// its records. Fails unless this broker has been the leader since `since_epoch`.
     fn append(
         &self,
         required_acks: i16,
@@ -260,37 +263,46 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Result<AppendInfo, PartitionAppendError> {
         self.check_not_deposed()
             .map_err(PartitionAppendError::Refused)?;
+
         // Hold the read lock during the append, so that the leader epoch cannot change midway.
         let state = self.state();
         let log = state
             .leader_log_since(self.host.broker_id, since_epoch)
             .map_err(PartitionAppendError::Refused)?;
+
         let isr = &state.registration.isr;
         if required_acks == -1 && (isr.len() as i64) < state.effective_min_insync_replicas(log) {
             return Err(PartitionAppendError::Refused(ErrorCode::NotEnoughReplicas));
         }
+
         let appended = append(log, state.registration.leader_epoch);
         if appended.is_ok() && !log.is_online() {
             // The disk may have been marked failed during the write, and leadership may have moved.
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
-        let advanced = appended.is_ok()
+
+        // If the leader is the whole ISR, no follower's fetch will commit the records.
+        let high_watermark_advanced = appended.is_ok()
             && isr.as_slice() == [self.host.broker_id]
             && state.advance_high_watermark(&self.host);
         let has_followers = state.followers.is_some();
         drop(state);
+
+        // Taking the log offline needs the write lock, so it must follow the `drop` above.
         if let Err(AppendError::Storage(error)) = &appended {
             self.log_failed(error);
         }
         let appended = appended?;
-        // The write may have hung until after a hand-over.
+
+        // Check again: if the write hung, the leadership may have been handed over meanwhile.
         self.check_not_deposed()
             .map_err(PartitionAppendError::Refused)?;
+
         if has_followers {
             self.mark_for_isr_check();
             self.follower_waiters.wake_chained();
         }
-        if advanced || !has_followers {
+        if high_watermark_advanced || !has_followers {
             self.waiters.wake_all();
         }
         Ok(appended)
@@ -312,9 +324,11 @@ impl<L: ReplicaLog> Partition<L> {
         if state.leading_since.is_none_or(|since| leader_epoch < since) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         if log.high_watermark() <= last_offset {
             return Ok(false);
         }
+
         let isr_len = match state.followers() {
             Some(followers) => followers.maximal_isr_len(&state.registration),
             None => state.registration.isr.len(),
@@ -330,10 +344,8 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn is_committed(&self, offset: i64, since_epoch: i32) -> Result<bool, ErrorCode> {
         self.check_not_deposed()?;
         let state = self.state();
-        Ok(state
-            .leader_log_since(self.host.broker_id, since_epoch)?
-            .high_watermark()
-            >= offset)
+        let log = state.leader_log_since(self.host.broker_id, since_epoch)?;
+        Ok(log.high_watermark() >= offset)
     }
 
     /// Waits until [`Partition::is_committed`] returns true, or returns its error.
@@ -341,6 +353,8 @@ impl<L: ReplicaLog> Partition<L> {
         if self.is_committed(offset, since_epoch)? {
             return Ok(());
         }
+
+        // Check again after registering, so that a change in between is not missed.
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
         while !self.is_committed(offset, since_epoch)? {
@@ -380,27 +394,30 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Applies a registration from the metadata, unless AlterPartition returned a newer one.
     pub fn update(&self, registration: &Arc<PartitionRegistration>) {
-        let failed = {
+        let role_change = {
             let mut state = self.state_mut();
-            let known = state.registration.partition_epoch;
-            if known > registration.partition_epoch {
+            let known_epoch = state.registration.partition_epoch;
+            if known_epoch > registration.partition_epoch {
                 return;
             }
-            if !registration.adding_replicas.is_empty()
-                && registration.adding_replicas != state.registration.adding_replicas
-                && state.log.as_ref().is_some_and(|log| log.is_tiered())
-            {
+
+            let adds_replicas = !registration.adding_replicas.is_empty()
+                && registration.adding_replicas != state.registration.adding_replicas;
+            if adds_replicas && state.log.as_ref().is_some_and(|log| log.is_tiered()) {
                 self.host.request_upload(&self.topic_partition);
             }
+
             if registration.leader_epoch > state.registration.leader_epoch
                 || registration.leader != self.host.broker_id
             {
                 self.is_deposed.store(false, Ordering::Release);
             }
+
             state.registration = Arc::clone(registration);
-            state.take_role(&self.host, known < registration.partition_epoch)
+            state.take_role(&self.host, known_epoch < registration.partition_epoch)
         };
-        self.note(failed);
+
+        self.handle_log_result(role_change);
         self.wake_all();
     }
 
@@ -412,17 +429,19 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Sets the log of a partition that has none.
     pub fn set_online(&self, log: Arc<L>) {
-        let failed = {
+        let role_change = {
             let mut state = self.state_mut();
             if state.log.is_some() {
                 return;
             }
+
             *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
             state.take_role(&self.host, true)
         };
-        self.note(failed);
+
+        self.handle_log_result(role_change);
         self.wake_all();
     }
 
@@ -431,18 +450,20 @@ impl<L: ReplicaLog> Partition<L> {
         &self,
         replace: impl FnOnce() -> Result<Option<Arc<L>>, E>,
     ) -> Result<bool, E> {
-        let taken = {
+        let role_change = {
             let mut state = self.state_mut();
             let Some(log) = replace()? else {
                 return Ok(false);
             };
+
             *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
             // Reapply the role, as the new log may lack the current leader epoch's start offset.
             state.take_role(&self.host, false)
         };
-        self.note(taken);
+
+        self.handle_log_result(role_change);
         self.wake_all();
         Ok(true)
     }
@@ -453,7 +474,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.wake_all();
     }
 
-    fn note(&self, result: Result<(), StorageError>) {
+    fn handle_log_result(&self, result: Result<(), StorageError>) {
         if let Err(error) = result {
             self.log_failed(&error);
         }
@@ -465,6 +486,7 @@ impl<L: ReplicaLog> Partition<L> {
         if (error.is_full() || error.is_damage()) && self.log().is_ok_and(|log| log.is_online()) {
             return;
         }
+
         if self.state_mut().drop_offline_log(&self.host).is_some() {
             tracing::error!(
                 "{}: {error}; taking the partition offline",
@@ -500,6 +522,7 @@ impl Partition {
         if self.reserves_disk.load(Ordering::Relaxed) {
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
+
         let limit = self.max_decompressed_message_bytes();
         self.append(required_acks, i32::MAX, |log, leader_epoch| {
             log.append_inspected(records, content, limit, leader_epoch, append)
@@ -524,14 +547,11 @@ impl Partition {
         required_acks: i16,
         transaction: AppendTransaction,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append_as_leader(
-            records,
-            LeaderAppend {
-                origin,
-                transaction,
-            },
-            required_acks,
-        )
+        let append = LeaderAppend {
+            origin,
+            transaction,
+        };
+        self.append_as_leader(records, append, required_acks)
     }
 
     /// Starts transaction verification on the leader's log; see [`Log::maybe_begin_verification`].
@@ -544,6 +564,7 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         self.check_disk()?;
         let log = self.leader_log(-1)?;
+
         let begun = log.maybe_begin_verification(
             producer_id,
             producer_epoch,
@@ -559,17 +580,20 @@ impl<L: ReplicaLog> State<L> {
     /// epoch is unchanged.
     fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
         self.tier_status = self.next_tier_status(host);
+
         let registration = &self.registration;
-        let leads = registration.leader == host.broker_id
+        let is_leader = registration.leader == host.broker_id
             && host.is_registered()
             && self.tier_status != TierStatus::AwaitsStore;
-        let Some(log) = self.log.as_ref().filter(|_| leads) else {
+        let Some(log) = self.log.as_ref().filter(|_| is_leader) else {
+            // This broker follows the partition, or cannot lead it yet.
             if self.leading_since.take().is_some() {
                 self.lost_leadership_ms = Some(host.clock.monotonic_ms());
             }
             self.followers = None;
             return self.persist_tier_status();
         };
+
         log.set_lost_end(false)?;
         let is_new_leader = self.leading_since.is_none();
         let log_end_offset = log.log_end_offset();
@@ -577,9 +601,10 @@ impl<L: ReplicaLog> State<L> {
             .latest_epoch()
             .is_none_or(|epoch| epoch < registration.leader_epoch);
         if begins_epoch {
-            // Lets followers with records of later epochs find where to truncate.
+            // Followers with records of later epochs use this to find where to truncate.
             log.assign_epoch_start_offset(registration.leader_epoch, log_end_offset)?;
         }
+
         self.leading_since.get_or_insert(registration.leader_epoch);
         if registration.replicas == [host.broker_id] {
             self.followers = None;
@@ -596,6 +621,7 @@ impl<L: ReplicaLog> State<L> {
                 );
             }
         }
+
         self.advance_high_watermark(host);
         Ok(())
     }
@@ -606,6 +632,7 @@ impl<L: ReplicaLog> State<L> {
         let Some(followers) = self.followers() else {
             return log.maybe_commit(log.log_end_offset());
         };
+
         let image = host.image();
         // Keep the followers locked, so that no replica joins the ISR below the new high watermark.
         let high_watermark = followers.high_watermark(&self.moment(host, log, &image.cluster));

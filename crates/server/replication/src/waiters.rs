@@ -36,9 +36,9 @@ enum WakeState {
     Awake,
     Asleep,
     /// The head of a chained wake-up: when it runs, it wakes the listed waiters.
-    First(Vec<Arc<Waiter>>),
+    ChainHead(Vec<Arc<Waiter>>),
     /// Queued in a chained wake-up, to be woken by the head of the chain.
-    Later,
+    Chained,
 }
 
 /// A guard that resets the waiter's state when its sleep ends or is cancelled.
@@ -47,8 +47,8 @@ struct SleepGuard<'a>(&'a Waiter);
 impl Drop for SleepGuard<'_> {
     fn drop(&mut self) {
         let wake_state = std::mem::take(&mut *self.0.wake_state());
-        if let WakeState::First(later) = wake_state {
-            later.iter().for_each(|waiter| waiter.wake());
+        if let WakeState::ChainHead(chained) = wake_state {
+            chained.iter().for_each(|waiter| waiter.wake());
         }
     }
 }
@@ -74,22 +74,26 @@ impl Waiter {
         self.wake_state.lock()
     }
 
-    /// Adds this waiter to the wake-up chain headed by `first`, or wakes it as the head of a new
-    /// chain.
-    fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
+    /// Adds this waiter to the wake-up chain of `head`, or wakes it as the head of a new chain.
+    fn join_chain(self: &Arc<Self>, head: &mut Option<Arc<Waiter>>) {
         match &mut *self.wake_state() {
             // A wake-up is already pending.
-            WakeState::First(_) | WakeState::Later => return,
+            WakeState::ChainHead(_) | WakeState::Chained => return,
+            // Only a sleeping waiter has the `SleepGuard` that passes a wake-up on.
             WakeState::Awake => return self.wake(),
-            wake_state if first.is_some() => *wake_state = WakeState::Later,
-            wake_state => *wake_state = WakeState::First(Vec::new()),
+            asleep if head.is_some() => *asleep = WakeState::Chained,
+            asleep => *asleep = WakeState::ChainHead(Vec::new()),
         }
-        if let Some(first) = first
-            && let WakeState::First(later) = &mut *first.wake_state()
+
+        if let Some(head) = head
+            && let WakeState::ChainHead(chained) = &mut *head.wake_state()
         {
-            return later.push(Arc::clone(self));
+            chained.push(Arc::clone(self));
+            return;
         }
-        first.get_or_insert_with(|| Arc::clone(self));
+
+        // Either this waiter is the head, or the head has already run and will wake no one else.
+        head.get_or_insert_with(|| Arc::clone(self));
         self.wake();
     }
 }
@@ -117,6 +121,7 @@ impl WaiterSet {
         let id = waiters.next_id;
         waiters.next_id += 1;
         waiters.registered.insert(id, Arc::clone(waiter));
+
         Registration {
             set: Arc::clone(self),
             id,
@@ -128,12 +133,15 @@ impl WaiterSet {
     pub fn watch(&self, watch: Arc<Watch>, seen: u64) {
         let mut waiters = self.lock();
         if self.wake_ups() != seen {
-            return watch.fire().iter().for_each(|waiter| waiter.wake());
+            watch.fire().iter().for_each(|waiter| waiter.wake());
+            return;
         }
+
         if waiters.registered.is_empty() {
             // An emptied `BTreeMap` keeps a node allocated, so replace it.
             waiters.registered = BTreeMap::new();
         }
+
         let watches = &mut waiters.watches;
         if watches.len() == watches.capacity() {
             watches.retain(|watch| watch.is_open());
@@ -153,18 +161,20 @@ impl WaiterSet {
         self.wake_each(|waiter| waiter.wake());
     }
 
-    /// Wakes one waiter, which wakes the others when it runs. For a partition's few followers.
+    /// Wakes one waiter, which wakes the others when it runs. This is meant for the few followers
+    /// of a partition.
     ///
     /// Tokio runs one woken task on the current thread, but a second task unparks another thread.
-    /// That costs more than the response, and would send it before the whole produce request is
-    /// appended.
+    /// That costs more than the fetch response, and would send the response before the whole
+    /// produce request is appended.
     pub(crate) fn wake_chained(&self) {
-        let mut first = None;
-        self.wake_each(|waiter| waiter.wake_after(&mut first));
+        let mut head = None;
+        self.wake_each(|waiter| waiter.join_chain(&mut head));
     }
 
     fn wake_each(&self, mut wake: impl FnMut(&Arc<Waiter>)) {
         self.wake_ups.fetch_add(1, Ordering::AcqRel);
+
         let mut waiters = self.lock();
         waiters.registered.values().for_each(&mut wake);
         while let Some(watch) = waiters.watches.pop() {

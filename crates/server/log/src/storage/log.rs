@@ -192,17 +192,14 @@ impl Log {
     /// Opens or creates the log, and recovers it if `had_clean_shutdown` is false.
     pub fn open(options: LogOptions) -> Result<Log, StorageError> {
         // Remove stale checkpoint entries first, or a restart would apply them to the new log.
-        let forget = || {
-            if fs::exists(&options.dir) {
-                Ok(())
-            } else {
-                options
-                    .dir_health
-                    .checkpoints
-                    .forget(&options.topic_partition)
-            }
+        let checkpoints = &options.dir_health.checkpoints;
+        let forgotten = if fs::exists(&options.dir) {
+            Ok(())
+        } else {
+            checkpoints.forget(&options.topic_partition)
         };
-        let opened = forget()
+
+        let opened = forgotten
             .and_then(|()| fs::create_dir(&options.dir))
             .and_then(|is_new| Log::open_inner(&options, is_new, false));
         options.dir_health.note_unless_full(opened)
@@ -212,17 +209,15 @@ impl Log {
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
         // Any log that fails to load must take its directory offline.
         let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
-            let is_of_segment = error
+            let is_segment_file = error
                 .path
                 .extension()
                 .is_some_and(|extension| extension == "log");
-            if error.is_unreadable() && is_of_segment {
+            if error.is_unreadable() && is_segment_file {
                 let advice =
                     super::bad_blocks::repair_advice(&options.dir, &options.topic_partition);
-                StorageError::new(
-                    &error.path,
-                    std::io::Error::other(format!("{}. {advice}", error.reason)),
-                )
+                let reason = std::io::Error::other(format!("{}. {advice}", error.reason));
+                StorageError::new(&error.path, reason)
             } else if error.is_damage() {
                 error.to_fatal()
             } else {
@@ -237,32 +232,37 @@ impl Log {
         is_new: bool,
         is_start_known: bool,
     ) -> Result<Log, StorageError> {
-        let checkpoints = &options.dir_health.checkpoints;
-        let found_id = if is_new {
+        let stored_id = if is_new {
             None
         } else {
             partition_metadata::read(&options.dir)?
         };
-        let given_id = options.topic_id.filter(|_| found_id.is_none());
-        if let Some(topic_id) = given_id {
-            // Written now, because Apache Kafka treats a partition without this file as stray.
+        let unstored_id = options.topic_id.filter(|_| stored_id.is_none());
+        if let Some(topic_id) = unstored_id {
+            // Write it at once, because Apache Kafka treats a partition without this file as stray.
             let written = partition_metadata::write(&options.dir, topic_id);
-            // Remove the new directory if the topic id cannot be written.
-            written.inspect_err(|_| drop(is_new.then(|| fs::remove_dir_all(&options.dir))))?;
+            if written.is_err() && is_new {
+                // Do not leave a new directory without a topic id behind.
+                _ = fs::remove_dir_all(&options.dir);
+            }
+            written?;
         }
-        let topic_id = found_id.or(given_id);
+        let topic_id = stored_id.or(unstored_id);
+
         let loaded = if is_new {
             loader::new_empty_log(options)
         } else {
             loader::load(options, is_start_known)?
         };
+
         // High watermarks beyond the log end are common after a power cut, so they are left to the
         // next periodic checkpoint.
-        checkpoints.lower_offsets(
+        options.dir_health.checkpoints.lower_offsets(
             &[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT],
             &options.topic_partition,
             loaded.log_end_offset,
         )?;
+
         let (&active_base_offset, active) = loaded
             .segments
             .iter()
@@ -280,7 +280,7 @@ impl Log {
             dir_health: options.dir_health.clone(),
             chores: options.chores.clone(),
             topic_id: topic_id.map_or_else(OnceLock::new, OnceLock::from),
-            topic_id_is_unsynced: Mutex::new(given_id.is_some()),
+            topic_id_is_unsynced: Mutex::new(unstored_id.is_some()),
             records_count_when_flushed: options.records_count_when_flushed,
             config: RwLock::new(options.config.clone()),
             closed: AtomicBool::new(false),
@@ -307,20 +307,24 @@ impl Log {
             syncs: SyncTracker::new(&options.config, loaded.recovery_point),
             tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
+
         if options.had_clean_shutdown {
             log.unsynced_tail()
                 .advance(&options.dir, active_base_offset)?;
         }
+
         // The high watermark begins at the log start offset until the caller sets it.
         let high_watermark = log.resolve(loaded.log_start_offset)?;
         log.offsets().high_watermark = high_watermark;
         log.chores.note_high_watermark();
         log.update_first_unstable(&log.writer())?;
+
         if !options.had_clean_shutdown && log.has_flush_settings() && log.size_bytes() > 0 {
             // A killed process may have left its last records in the page cache only.
             log.sync_records()?;
         }
         log.list_txn_indexes()?;
+
         // Close the files, because most of the thousands of logs loaded at startup stay idle.
         log.all_segments()
             .iter()
@@ -341,11 +345,13 @@ impl Log {
                 std::io::Error::other("the log is closed"),
             ));
         }
+
         self.dir_health.check()?;
         Ok(writer)
     }
 
-    /// Returns `result`. An error takes the directory offline, unless the log is closed.
+    /// Returns `result`. An error takes the directory offline, unless it is only a miss of the page
+    /// cache or the log is closed.
     fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let is_cache_miss = result.as_ref().is_err_and(fs::page_cache::is_miss);
         if is_cache_miss || self.closed.load(Ordering::Acquire) {
@@ -398,14 +404,14 @@ impl Log {
                 None => std::thread::sleep(Duration::from_micros(100)),
             }
         };
-        Some((
-            writer.producers.producer_id_count(),
-            if wants_active {
-                writer.producers.active_producers()
-            } else {
-                Vec::new()
-            },
-        ))
+
+        let id_count = writer.producers.producer_id_count();
+        let active = if wants_active {
+            writer.producers.active_producers()
+        } else {
+            Vec::new()
+        };
+        Some((id_count, active))
     }
 
     fn offsets(&self) -> MutexGuard<'_, Offsets> {
@@ -432,6 +438,7 @@ impl Log {
         self.segments.write()
     }
 
+    /// Returns the last segment, which receives the appends.
     fn active(&self) -> Arc<Segment> {
         self.segments()
             .values()
@@ -445,6 +452,7 @@ impl Log {
         self.segments().values().cloned().collect()
     }
 
+    /// Returns the last segment whose base offset is at most `offset`.
     fn floor_segment(&self, offset: i64) -> Option<Arc<Segment>> {
         self.segments()
             .range(..=offset)
@@ -452,6 +460,7 @@ impl Log {
             .map(|(_, segment)| segment.clone())
     }
 
+    /// Returns the first segment whose base offset is above `base_offset`.
     fn higher_segment(&self, base_offset: i64) -> Option<Arc<Segment>> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.segments()
@@ -473,14 +482,16 @@ impl Log {
     pub(super) fn adopt_topic_id(&self, topic_id: Uuid) -> Result<(), StorageError> {
         let is_empty = self.log_end_offset() == 0;
         let mut unsynced = self.topic_id_is_unsynced();
+
         if self.topic_id().is_none() {
             let written = partition_metadata::write(&self.dir(), topic_id);
             // An empty log is retried like a new one, and a partial file does not harm it.
             if is_empty {
-                self.note_unless_full(written)
+                self.note_unless_full(written)?;
             } else {
-                self.note(written)
-            }?;
+                self.note(written)?;
+            }
+
             self.topic_id.get_or_init(|| topic_id);
             *unsynced = true;
         }
@@ -508,6 +519,7 @@ impl Log {
         if !config.cleanup_policy.compact {
             self.cleaning.abort();
         }
+
         *self.config.write() = Arc::clone(&config);
         self.chores.note_config_change();
         self.update_flush_settings(&config);
@@ -571,22 +583,24 @@ impl Log {
 
     /// Closes the log and renames its directory. Ongoing reads continue from the new path.
     pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
-        let (mut writer, from) = (self.writer(), self.dir());
+        let mut writer = self.writer();
+        let old_dir = self.dir();
         self.close_with_dir(&mut writer, dir.to_owned());
-        self.dir_health.note(fs::rename(&from, dir))
+        self.dir_health.note(fs::rename(&old_dir, dir))
     }
 
     fn close_with_dir(&self, writer: &mut WriterState, dir: PathBuf) {
         let _tail = self.unsynced_tail();
         self.closed.store(true, Ordering::Release);
+
         // The old paths may soon belong to a new partition of the same name.
-        self.all_segments()
-            .iter()
-            .for_each(|segment| segment.on_dir_renamed(&dir));
-        writer
-            .deleted
-            .drain(..)
-            .for_each(|deleted| deleted.on_dir_renamed(&dir));
+        for segment in &self.all_segments() {
+            segment.on_dir_renamed(&dir);
+        }
+        for deleted in writer.deleted.drain(..) {
+            deleted.on_dir_renamed(&dir);
+        }
+
         *self.dir.write() = dir;
     }
 
@@ -649,10 +663,9 @@ pub fn parse_topic_partition_name(dir: &Path) -> Option<TopicPartition> {
     if topic.is_empty() {
         return None;
     }
-    Some(TopicPartition::new(
-        topic,
-        partition.parse().ok().filter(|&p: &i32| p >= 0)?,
-    ))
+
+    let partition = partition.parse().ok().filter(|&index: &i32| index >= 0)?;
+    Some(TopicPartition::new(topic, partition))
 }
 
 #[cfg(test)]

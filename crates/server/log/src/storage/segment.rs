@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Invariant: `size` is published after the bytes below it are in the file, so a reader that loads
-//! it may read up to it. Invariant: only the holder of the log's writer lock appends and truncates.
+//! it may read up to it.
+//! Invariant: only the holder of the log's writer lock appends and truncates.
 //! Invariant: the files of a log's first segment are created with its first batch, so a partition
 //! without records is a directory with only its topic id. All files of a later segment are created
 //! together when it begins.
@@ -119,6 +120,7 @@ impl Inner {
                 offset: header.last_offset(),
             });
         }
+
         if self.bytes_since_last_index_entry > index_interval_bytes {
             self.offset_index.append(header.last_offset(), position)?;
             let max_timestamp = self.max_timestamp()?;
@@ -167,10 +169,15 @@ fn roll_jitter_ms(config: &LogConfig) -> i64 {
     }
 }
 
-/// Returns the path of a segment's file: 20 digits, `suffix`, and a second suffix (`.cleaned`,
-/// `.swap`) or "".
-pub(super) fn segment_path(dir: &Path, base_offset: i64, suffix: &str, second: &str) -> PathBuf {
-    dir.join(format!("{base_offset:020}{suffix}{second}"))
+/// Returns the path of a segment's file: 20 digits, `suffix`, and `extra_suffix`, which is
+/// `.cleaned`, `.swap` or "".
+pub(super) fn segment_path(
+    dir: &Path,
+    base_offset: i64,
+    suffix: &str,
+    extra_suffix: &str,
+) -> PathBuf {
+    dir.join(format!("{base_offset:020}{suffix}{extra_suffix}"))
 }
 
 impl Segment {
@@ -226,27 +233,29 @@ impl Segment {
         let mut paths = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX]
             .iter()
             .map(|suffix| segment_path(dir, base_offset, suffix, ""));
+
         // The removal must succeed, so treat even a full disk as a fatal I/O error.
         paths
             .try_for_each(|path| fs::remove_file(&path))
             .map_err(|error| StorageError::new(error.path, std::io::Error::other(error.reason)))
     }
 
-    /// Opens the segment whose `.log` exists, or begins a new one if `create` is set. `second` is
-    /// "" except for the cleaner and for interrupted swaps.
+    /// Opens the segment whose `.log` exists, or begins a new one if `create` is set.
+    /// `extra_suffix` is "" except for the cleaner and for interrupted swaps.
     pub(super) fn open(
         dir: &Path,
         base_offset: i64,
         config: &LogConfig,
         now_ms: i64,
         create: bool,
-        second: &str,
+        extra_suffix: &str,
     ) -> Result<Segment, StorageError> {
-        let path = |suffix| segment_path(dir, base_offset, suffix, second);
+        let path = |suffix| segment_path(dir, base_offset, suffix, extra_suffix);
         let file = LazyFile::new(path(LOG_SUFFIX));
         if create {
             fs::set_len(&*file.open_or_create()?, file.path(), 0)?;
         }
+
         let inner = Inner {
             offset_index: OffsetIndex::new(
                 path(INDEX_SUFFIX),
@@ -269,6 +278,7 @@ impl Segment {
             end_offset: if create { base_offset } else { i64::MAX },
             gap_before_last: None,
         };
+
         let size = fs::size(file.path())?.unwrap_or(0);
         Ok(Segment {
             base_offset,
@@ -329,6 +339,7 @@ impl Segment {
                 len,
             }));
         }
+
         Ok(Records::Bytes(self.read_bytes(position, len)?.into()))
     }
 
@@ -341,8 +352,8 @@ impl Segment {
         Ok(bytes)
     }
 
-    /// Returns whether this process has appended or verified a batch without records here. A read
-    /// returns only batches to which one of the two has happened.
+    /// Returns whether this process has appended or verified a batch without records here. That
+    /// is enough for reads, which return only batches that this process has appended or verified.
     pub(super) fn has_empty_batches(&self) -> bool {
         self.has_empty_batches.load(Ordering::Relaxed)
     }
@@ -352,11 +363,10 @@ impl Segment {
         position >= self.fresh_from[0].load(Ordering::Relaxed)
     }
 
+    /// Ends the current period of writes. The bytes of the period before it stop being recent.
     pub(super) fn age(&self) {
-        self.fresh_from[0].store(
-            self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed),
-            Ordering::Relaxed,
-        );
+        let period_start = self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed);
+        self.fresh_from[0].store(period_start, Ordering::Relaxed);
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -373,6 +383,7 @@ impl Segment {
         inner.offset_index.file.write_out_if_there_is_space()?;
         inner.time_index.file.write_out_if_there_is_space()?;
         inner.txn_index.file.write_out_if_there_is_space()?;
+
         inner.offset_index.file.release();
         inner.time_index.file.release();
         inner.txn_index.file.release();
@@ -385,23 +396,26 @@ impl Segment {
         (0..=i64::from(i32::MAX)).contains(&offset.wrapping_sub(base_offset))
     }
 
-    fn is_relative(&self, offset: i64) -> bool {
+    fn can_index(&self, offset: i64) -> bool {
         Segment::can_hold_offset(self.base_offset, offset)
     }
 
+    /// Returns whether the append that `params` describes must go to a new segment.
     pub(super) fn should_roll(&self, params: &RollParams) -> Result<bool, StorageError> {
         let size = self.size_bytes();
         if size + params.append_bytes > params.max_segment_bytes
-            || !self.is_relative(params.last_offset)
+            || !self.can_index(params.last_offset)
         {
             return Ok(true);
         }
+
         {
             let inner = self.inner();
             if inner.offset_index.is_full() || inner.time_index.is_full() {
                 return Ok(true);
             }
         }
+
         if size == 0 {
             return Ok(false);
         }
@@ -409,11 +423,13 @@ impl Segment {
         if self.has_bad_blocks() {
             return Ok(true);
         }
-        let waited = match self.first_batch_timestamp()? {
+
+        // The age is measured in record timestamps, or by the clock if the first batch has none.
+        let age_ms = match self.first_batch_timestamp()? {
             Some(first) if first >= 0 => params.max_timestamp.saturating_sub(first),
             _ => params.now_ms - self.inner().created_ms,
         };
-        Ok(waited > params.max_segment_ms - self.roll_jitter_ms)
+        Ok(age_ms > params.max_segment_ms - self.roll_jitter_ms)
     }
 
     /// Returns the maximum timestamp of the first batch, or None if there is none or it is damaged.
@@ -422,14 +438,18 @@ impl Segment {
         if let Some(known) = self.inner().first_batch_timestamp {
             return Ok(Some(known));
         }
+
         let size = self.size_bytes();
         if size == 0 {
             return Ok(None);
         }
+
         let first = match self.headers(&*self.file()?, 0, size).next()? {
             NextHeader::Batch(first) => Some(first.header.max_timestamp),
             NextHeader::Unreadable(_) if !self.is_damaged() => {
-                self.survey(self.base_offset, 1).map(|()| None)?
+                // Record the corruption, which is not known yet.
+                self.survey(self.base_offset, 1)?;
+                None
             }
             NextHeader::Unreadable(_) | NextHeader::End => None,
         };
@@ -449,8 +469,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Appends batches in one write and returns their start position. `more_follows` enables
-    /// padding.
+    /// Appends batches in one write and returns their start position. If `more_follows`, the write
+    /// may add padding after them.
     pub(super) fn append(
         &self,
         batches: &[StampedBatch<'_>],
@@ -459,13 +479,12 @@ impl Segment {
         let start = self.size_bytes();
         self.create_files()?;
         let file = self.file()?;
-        let end = start
-            + batches
-                .iter()
-                .map(|batch| batch.size_bytes() as u64)
-                .sum::<u64>();
+        let total_bytes: u64 = batches.iter().map(|batch| batch.size_bytes() as u64).sum();
+        let end = start + total_bytes;
+
         let write = |zeroes: &[u8]| {
             let zeroes = (!zeroes.is_empty()).then_some(zeroes);
+            // A single batch without padding needs no allocation.
             if let ([batch], None) = (batches, zeroes) {
                 let mut parts = [
                     IoSlice::new(&batch.header_bytes),
@@ -473,17 +492,16 @@ impl Segment {
                 ];
                 return fs::write_vectored_at(&file, self.path(), &mut parts, start);
             }
-            let parts = batches
+
+            let mut parts: Vec<_> = batches
                 .iter()
                 .flat_map(|batch| [&batch.header_bytes, &*batch.payload])
-                .chain(zeroes);
-            fs::write_vectored_at(
-                &file,
-                self.path(),
-                &mut parts.map(IoSlice::new).collect::<Vec<_>>(),
-                start,
-            )
+                .chain(zeroes)
+                .map(IoSlice::new)
+                .collect();
+            fs::write_vectored_at(&file, self.path(), &mut parts, start)
         };
+
         let mut zeroes = if more_follows {
             self.padding.zeroes_after(start, end)
         } else {
@@ -495,6 +513,7 @@ impl Segment {
             zeroes = &[];
             written = write(zeroes);
         }
+
         if let Err(error) = written {
             // Remove the partial write, which would otherwise look like a torn acknowledged batch.
             fs::set_len(&file, self.path(), start)?;
@@ -502,28 +521,31 @@ impl Segment {
             return Err(error);
         }
         self.padding.record_write(end, zeroes.len());
+
         let mut inner = self.inner();
         self.size.store(end, Ordering::Release);
         if let Some(last) = batches.last() {
             inner.end_offset = last.header.next_offset();
         }
+
         // Update the recent batch cache before any fallible step, because it must have no gaps.
         let mut position = start;
         for batch in batches {
-            let (base_offset, size_bytes) = (batch.header.base_offset, batch.size_bytes());
-            inner.latest.push(
-                BatchPosition {
-                    base_offset,
-                    position,
-                    size_bytes,
-                },
-                batch.header.last_offset(),
-            );
+            let size_bytes = batch.size_bytes();
+            let batch_position = BatchPosition {
+                base_offset: batch.header.base_offset,
+                position,
+                size_bytes,
+            };
+            inner
+                .latest
+                .push(batch_position, batch.header.last_offset());
             if batch.header.record_count == 0 {
                 self.has_empty_batches.store(true, Ordering::Relaxed);
             }
             position += size_bytes as u64;
         }
+
         self.load_max_timestamp(&mut inner)?;
         let mut position = start;
         for batch in batches {
@@ -542,6 +564,7 @@ impl Segment {
         if !completed.is_aborted {
             return Ok(());
         }
+
         let CompletedTxn {
             producer_id,
             first_offset,
@@ -577,6 +600,7 @@ impl Segment {
         {
             return Err(damage.into());
         }
+
         self.inner()
             .txn_index
             .collect(from, to, found)
@@ -611,6 +635,7 @@ impl Segment {
         let position = self.position_of(offset)?;
         let file = self.file()?;
         let mut damage = self.damage.list();
+
         self.inner().latest.clear();
         self.set_end_offset(offset);
         if let Some(position) = position {
@@ -624,21 +649,24 @@ impl Segment {
             // Sync the log first: recovery detects extra index entries, but not missing aborts.
             self.flush_records()?;
         }
+
         let mut inner = self.inner();
         inner.offset_index.truncate_to(offset)?;
         inner.time_index.truncate_to(offset)?;
         inner.txn_index.truncate_to(offset)?;
+
         let size = self.size_bytes();
         if size == 0 {
             inner.created_ms = now_ms;
             inner.first_batch_timestamp = None;
         }
         inner.bytes_since_last_index_entry = 0;
+
         // The batch with the largest timestamp may be gone: start from the last index entry and
         // look for a larger one in the batches after it.
-        let max = inner.time_index.last()?;
-        inner.max_timestamp =
-            Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+        let last_entry = inner.time_index.last()?;
+        let scan_from = inner.offset_index.lookup(last_entry.offset)?;
+        inner.max_timestamp = Some(self.scan_max_timestamp(last_entry, scan_from)?);
         Ok(())
     }
 
@@ -666,11 +694,13 @@ impl Segment {
     /// segment begins, and at a clean stop.
     pub(super) fn on_become_inactive(&self) -> Result<(), StorageError> {
         self.remove_padding()?;
+
         let mut inner = self.inner();
         self.load_max_timestamp(&mut inner)?;
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
         drop(inner);
+
         self.write_indexes()
     }
 
@@ -693,8 +723,10 @@ impl Segment {
         if !self.is_created() {
             return Ok(());
         }
+
         let file = self.file()?;
         self.writeback.continue_at(self.size_bytes());
+
         let mut failed = self.failed_sync.lock();
         if failed.is_none() {
             *failed = fs::sync(&file, self.path()).err().map(Box::new);

@@ -71,6 +71,7 @@ impl Validator<'_> {
         records: &'a [u8],
     ) -> Result<ValidatedBatches<'a>, AppendError> {
         let stamps_append_time = self.config.message_timestamp_type == TimestampType::LogAppendTime;
+
         let mut batches = Vec::new();
         for batch in Batches::new(records) {
             let batch = match batch {
@@ -85,6 +86,7 @@ impl Validator<'_> {
             }
             batches.push(self.validate_batch(batch)?);
         }
+
         if batches.is_empty() {
             return Err(invalid_record(
                 "Record batch has no batches at all".to_owned(),
@@ -96,10 +98,12 @@ impl Validator<'_> {
         })
     }
 
+    /// Checks a batch's header, checksum and records, and returns it as it will be stored.
     fn validate_batch<'a>(&self, batch: BatchView<'a>) -> Result<StampedBatch<'a>, AppendError> {
         let header = batch.header();
         let tp = self.topic_partition;
         let from_client = self.origin == AppendOrigin::Client;
+
         if self.origin == AppendOrigin::RaftLeader
             && header.partition_leader_epoch != self.leader_epoch
         {
@@ -116,6 +120,7 @@ impl Validator<'_> {
                 header.base_offset
             )));
         }
+
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && header.size_bytes() > max_bytes {
             return Err(AppendError::MessageTooLarge(format!(
@@ -135,13 +140,14 @@ impl Validator<'_> {
                 .check_from_client()
                 .map_err(|error| invalid_record(format!("{error} in topic partition {tp}")))?;
         }
+
         let source = header
             .compression()
             .map_err(|error| self.to_append_error(error))?;
-        let target = self.target(header, source);
-        let records = if from_client
-            && !(self.content == BatchInspection::Trusted && self.can_skip_decompression(header))
-        {
+        let target = self.recompression(header, source);
+        let must_read_records = from_client
+            && !(self.content == BatchInspection::Trusted && self.can_skip_decompression(header));
+        let records = if must_read_records {
             self.validate_records(&batch, source, target)?
         } else {
             RecordStats {
@@ -149,10 +155,13 @@ impl Validator<'_> {
                 offsets_are_dense: true,
             }
         };
+
         if target.is_some() || !records.offsets_are_dense {
             let (compression, level) = target.unwrap_or((source, None));
             return self.rebuild(&batch, compression, level);
         }
+
+        // The records stay as they are. At most the timestamp fields of the header change.
         let mut stamped = StampedBatch::from_view(&batch);
         let (timestamp_type, max_timestamp) = match self.config.message_timestamp_type {
             TimestampType::LogAppendTime => (TimestampType::LogAppendTime, self.now_ms),
@@ -165,7 +174,7 @@ impl Validator<'_> {
     }
 
     /// Returns the codec and level to recompress a batch with, or None to keep it.
-    fn target(
+    fn recompression(
         &self,
         header: &BatchHeader,
         source: Compression,
@@ -184,7 +193,7 @@ impl Validator<'_> {
         };
         source != Compression::None
             && self.max_decompressed_message_bytes.is_none()
-            && self.target(header, source).is_none()
+            && self.recompression(header, source).is_none()
             && self.is_header_check_sufficient(header)
     }
 
@@ -192,7 +201,7 @@ impl Validator<'_> {
     /// against the offset range.
     fn is_header_check_sufficient(&self, header: &BatchHeader) -> bool {
         let config = self.config;
-        let times_are_fine = match config.message_timestamp_type {
+        let timestamps_are_valid = match config.message_timestamp_type {
             TimestampType::LogAppendTime => true,
             TimestampType::CreateTime => {
                 // The header shows only the first and the maximum timestamp, not the minimum.
@@ -201,8 +210,9 @@ impl Validator<'_> {
                     && self.time_is_in_bounds(header.max_timestamp)
             }
         };
+
         !config.cleanup_policy.compact
-            && times_are_fine
+            && timestamps_are_valid
             && header.timestamp_type() == TimestampType::CreateTime
     }
 
@@ -246,27 +256,26 @@ impl Validator<'_> {
             BatchInspection::Inflated { survey, .. } => survey,
             BatchInspection::Unknown | BatchInspection::Trusted => batch.survey(),
         };
-        match survey {
-            Some(Survey {
-                max_timestamp,
+
+        // Fast path: the summary of the batch shows that every record is valid.
+        if let Some(Survey {
+            max_timestamp,
+            offsets_are_dense,
+            has_null_key,
+            min_timestamp,
+        }) = survey
+            && (offsets_are_dense || !keeps_offsets)
+            && !(has_null_key && self.config.cleanup_policy.compact)
+            && self.times_are_in_bounds(min_timestamp, max_timestamp)
+        {
+            return Ok(RecordStats {
+                max_timestamp: max_timestamp.max(NO_TIMESTAMP),
                 offsets_are_dense,
-                has_null_key,
-                min_timestamp,
-            }) if (offsets_are_dense || !keeps_offsets)
-                && !(has_null_key && self.config.cleanup_policy.compact)
-                && self.times_are_in_bounds(min_timestamp, max_timestamp) =>
-            {
-                Ok(RecordStats {
-                    max_timestamp: max_timestamp.max(NO_TIMESTAMP),
-                    offsets_are_dense,
-                })
-            }
-            _ => self.validate_each_record(
-                batch,
-                self.limits(target.map(|(codec, _)| codec)),
-                keeps_offsets,
-            ),
+            });
         }
+
+        let limits = self.limits(target.map(|(codec, _)| codec));
+        self.validate_each_record(batch, limits, keeps_offsets)
     }
 
     fn times_are_in_bounds(&self, min_timestamp: i64, max_timestamp: i64) -> bool {
@@ -283,26 +292,24 @@ impl Validator<'_> {
         limits: DecompressionLimits,
         keeps_offsets: bool,
     ) -> Result<RecordStats, AppendError> {
-        let (header, config) = (batch.header(), self.config);
-        let compacted = config.cleanup_policy.compact;
-        let creates_time = config.message_timestamp_type == TimestampType::CreateTime;
-        let (before, after) = (
-            config.message_timestamp_before_max_ms,
-            config.message_timestamp_after_max_ms,
-        );
-        let mut found = RecordStats {
-            max_timestamp: -1,
-            offsets_are_dense: true,
-        };
-        let mut errors: Vec<RecordError> = Vec::new();
-        let mut error_count: usize = 0;
-        let mut timestamp_is_at_fault = false;
+        let header = batch.header();
+        let config = self.config;
+        let is_compacted = config.cleanup_policy.compact;
+        let uses_create_time = config.message_timestamp_type == TimestampType::CreateTime;
         let is_compressed = header
             .compression()
             .is_ok_and(|codec| codec != Compression::None);
         let max_body_bytes = self
             .max_decompressed_message_bytes
             .filter(|_| is_compressed);
+
+        let mut stats = RecordStats {
+            max_timestamp: -1,
+            offsets_are_dense: true,
+        };
+        let mut errors: Vec<RecordError> = Vec::new();
+        let mut error_count: usize = 0;
+        let mut has_invalid_timestamp = false;
         for (index, record) in (0..).zip(batch.summaries(limits)) {
             let record = record.map_err(|error| self.to_append_error(error))?;
             if let Some(max) = max_body_bytes
@@ -313,30 +320,32 @@ impl Validator<'_> {
                     "Record {index} has {size} bytes after decompression, but \
                      max.decompressed.message.bytes is {max}"
                 );
-                return Err(invalid_records(
-                    1,
-                    vec![RecordError {
-                        batch_index: index,
-                        message,
-                    }],
-                ));
+                let error = RecordError {
+                    batch_index: index,
+                    message,
+                };
+                return Err(invalid_records(1, vec![error]));
             }
+
             let expected_offset = header.base_offset + i64::from(index);
-            found.offsets_are_dense &= record.offset == expected_offset;
-            found.max_timestamp = found.max_timestamp.max(record.timestamp);
-            let without_key = compacted && record.key_len.is_none();
-            let out_of_range = creates_time && !self.time_is_in_bounds(record.timestamp);
-            let wrong_type = (!creates_time || record.timestamp == -1)
+            stats.offsets_are_dense &= record.offset == expected_offset;
+            stats.max_timestamp = stats.max_timestamp.max(record.timestamp);
+
+            let without_key = is_compacted && record.key_len.is_none();
+            let out_of_range = uses_create_time && !self.time_is_in_bounds(record.timestamp);
+            let wrong_type = (!uses_create_time || record.timestamp == -1)
                 && header.timestamp_type() == TimestampType::LogAppendTime;
-            let misplaced = keeps_offsets && record.offset != expected_offset;
-            if !(without_key || out_of_range || wrong_type || misplaced) {
+            let wrong_offset = keeps_offsets && record.offset != expected_offset;
+            if !(without_key || out_of_range || wrong_type || wrong_offset) {
                 continue;
             }
-            timestamp_is_at_fault |= !without_key && (out_of_range || wrong_type);
+
+            has_invalid_timestamp |= !without_key && (out_of_range || wrong_type);
             error_count += 1;
             if errors.len() == MAX_RECORD_ERRORS {
                 continue;
             }
+
             let message = if without_key {
                 format!(
                     "Compacted topic cannot accept message without key in topic partition {}",
@@ -348,19 +357,21 @@ impl Validator<'_> {
                      be within [{}, {}]",
                     record.timestamp,
                     record.offset,
-                    self.now_ms.wrapping_sub(before),
-                    self.now_ms.wrapping_add(after)
+                    self.now_ms
+                        .wrapping_sub(config.message_timestamp_before_max_ms),
+                    self.now_ms
+                        .wrapping_add(config.message_timestamp_after_max_ms)
                 )
-            } else if !wrong_type {
+            } else if wrong_type {
                 format!(
-                    "Record {index} of a compressed batch has the offset {}, but it must be \
-                     {expected_offset}",
+                    "Invalid timestamp type in message with offset {}. Producer should not set \
+                     timestamp type to LogAppendTime.",
                     record.offset
                 )
             } else {
                 format!(
-                    "Invalid timestamp type in message with offset {}. Producer should not set \
-                     timestamp type to LogAppendTime.",
+                    "Record {index} of a compressed batch has the offset {}, but it must be \
+                     {expected_offset}",
                     record.offset
                 )
             };
@@ -369,10 +380,11 @@ impl Validator<'_> {
                 message,
             });
         }
+
         if errors.is_empty() {
-            return Ok(found);
+            return Ok(stats);
         }
-        if timestamp_is_at_fault {
+        if has_invalid_timestamp {
             let message =
                 "One or more records have been rejected due to invalid timestamp".to_owned();
             return Err(AppendError::InvalidTimestamp {
@@ -403,6 +415,7 @@ impl Validator<'_> {
         if self.config.message_timestamp_type == TimestampType::LogAppendTime {
             builder = builder.log_append_time(self.now_ms);
         }
+
         let mut offset = header.base_offset;
         let copied = batch.visit_records(self.limits(Some(compression)), |mut record| {
             record.offset = offset;
@@ -413,6 +426,8 @@ impl Validator<'_> {
         let bytes = builder
             .finish_vec()
             .map_err(|error| self.to_append_error(error))?;
+
+        // The batch may have grown beyond the limit that it met when it arrived.
         let max_bytes = self.config.max_message_bytes.max(0) as usize;
         if self.origin != AppendOrigin::RaftLeader && bytes.len() > max_bytes {
             return Err(AppendError::MessageTooLarge(format!(
@@ -422,6 +437,7 @@ impl Validator<'_> {
                 self.topic_partition
             )));
         }
+
         let header = BatchHeader::parse(&bytes).map_err(|error| self.to_append_error(error))?;
         let header_bytes = bytes[..BATCH_OVERHEAD]
             .try_into()
@@ -453,6 +469,7 @@ impl Validator<'_> {
     }
 }
 
+/// What validation learns about the records of a batch.
 struct RecordStats {
     max_timestamp: i64,
     /// Offsets increase by one from record to record.
@@ -461,12 +478,14 @@ struct RecordStats {
 
 /// Returns the size of a record without its length field, which is a signed varint.
 fn record_body_size(size_bytes: usize) -> usize {
+    // A varint has 7 bits in each of its at most 5 bytes, and one of those bits is the sign.
     let field_bytes = (1..5)
         .find(|&bytes| size_bytes.saturating_sub(bytes) < 1 << (7 * bytes - 1))
         .unwrap_or(5);
     size_bytes.saturating_sub(field_bytes)
 }
 
+/// Returns the header's attributes with the timestamp type replaced.
 fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i16 {
     const TIMESTAMP_TYPE_BIT: i16 = 1 << 3;
     match timestamp_type {
@@ -484,6 +503,7 @@ pub(crate) fn decompression_limits(
         Some(Compression::None) => max_message_bytes,
         _ => INFLATED_BATCH_BYTES.max(max_message_bytes.saturating_mul(INFLATED_BATCH_RATIO)),
     };
+
     let default = DecompressionLimits::default();
     let max_record_bytes = default
         .max_record_bytes
@@ -537,14 +557,16 @@ pub(super) fn check_replicated_batches<'a>(
                 )));
             }
         };
+
         batch.verify_crc().map_err(|error| {
             AppendError::CorruptMessage(format!("{error} in topic partition {topic_partition}"))
         })?;
+
         let header = batch.header();
-        let ascending = batches
+        let is_ascending = batches
             .last()
             .is_none_or(|last| header.base_offset > last.header.last_offset());
-        if !ascending || header.last_offset() < header.base_offset {
+        if !is_ascending || header.last_offset() < header.base_offset {
             return Err(AppendError::UnexpectedAppendOffset(format!(
                 "Out of order offsets found in append to {topic_partition}: {} to {}",
                 header.base_offset,

@@ -16,7 +16,7 @@ impl Followers {
         fetch_offset: i64,
         isr: &[i32],
     ) -> bool {
-        let known = self.of(fetch.replica_id).map(|known| {
+        let known = self.progress_of(fetch.replica_id).map(|known| {
             (
                 known.log_end_offset,
                 known.log_start_offset,
@@ -34,10 +34,10 @@ impl Followers {
     }
 
     /// Marks a follower idle: each session fetch counts it as caught up until the watch closes.
-    pub(crate) fn rest(&mut self, replica_id: i32, watch: Arc<Watch>, isr: &[i32]) {
+    pub(crate) fn mark_idle(&mut self, replica_id: i32, watch: Arc<Watch>, isr: &[i32]) {
         self.record_idle_fetches(isr);
-        self.resting.reserve_exact(1);
-        self.resting.push((replica_id, watch));
+        self.idle.reserve_exact(1);
+        self.idle.push((replica_id, watch));
     }
 
     /// Returns whether every follower's log end offset equals `offset`.
@@ -48,15 +48,15 @@ impl Followers {
     }
 
     pub(crate) fn is_follower_idle(&self, replica_id: i32) -> bool {
-        self.resting
+        self.idle
             .iter()
-            .any(|(resting, watch)| *resting == replica_id && watch.is_open())
+            .any(|(idle_id, watch)| *idle_id == replica_id && watch.is_open())
     }
 
     /// Updates the last-caught-up times of idle followers before an ISR shrink. Skips followers
     /// outside the ISR, which would otherwise hold back the high watermark when they return.
     pub(crate) fn record_idle_fetches(&mut self, isr: &[i32]) {
-        self.resting.retain(|(replica_id, watch)| {
+        self.idle.retain(|(replica_id, watch)| {
             // Check the watch before reading its fetch time, so that the time is final if it has
             // closed.
             let is_open = watch.is_open();

@@ -38,6 +38,17 @@ pub enum FetchOutcome {
     },
 }
 
+/// What remains to be done after a follower's fetch is recorded.
+struct FetchEffects<L> {
+    /// The high watermark or the follower's log start offset has moved.
+    wakes_clients: bool,
+    wants_isr_change: bool,
+    /// The follower's offsets have changed although its fetch session skips this partition.
+    moved_while_idle: bool,
+    /// Set if the follower is stuck at records that may be corrupt.
+    log_to_verify: Option<Arc<L>>,
+}
+
 impl Partition {
     /// Returns whether `read` has records from an older segment, which no wait for `min_bytes`
     /// could enlarge. A throttled follower gets no records, and so keeps waiting. Source: case F of
@@ -80,12 +91,14 @@ impl<L: ReplicaLog> Partition<L> {
         reads_followers: bool,
     ) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
+
         let epoch = params.current_leader_epoch;
         let log = if reads_followers {
             self.replica_log(epoch)?
         } else {
             self.leader_log(epoch)?
         };
+
         self.read(&log, params, L::read_for_consumer)
     }
 
@@ -93,9 +106,10 @@ impl<L: ReplicaLog> Partition<L> {
     fn replica_log(&self, current_leader_epoch: i32) -> Result<Arc<L>, ErrorCode> {
         let state = self.state();
         state.check_leader_epoch(current_leader_epoch)?;
+
+        let awaits_store = state.tier_status == TierStatus::AwaitsStore;
         // A broker whose registration was replaced has a stale log, and would reject valid offsets.
-        if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore
-        {
+        if state.gone || !self.host.is_registered() || awaits_store {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         state.log.clone().ok_or(ErrorCode::KafkaStorageError)
@@ -106,10 +120,10 @@ impl<L: ReplicaLog> Partition<L> {
         self.check_disk().ok()?;
         let state = self.state();
         let log = state.leader_log(self.host.broker_id).ok()?;
+
         let image = self.host.image();
-        state
-            .followers()?
-            .preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
+        let followers = state.followers()?;
+        followers.preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
     }
 
     /// Returns whether the high watermark has reached the leader epoch's start offset. Until then,
@@ -135,10 +149,11 @@ impl<L: ReplicaLog> Partition<L> {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
-            if !state
+
+            let is_known_follower = state
                 .followers()
-                .is_some_and(|followers| followers.contains(follower.replica_id))
-            {
+                .is_some_and(|followers| followers.contains(follower.replica_id));
+            if !is_known_follower {
                 // The follower may have newer metadata, so let it retry.
                 let has_epoch = params.current_leader_epoch >= 0;
                 return Err(if has_epoch {
@@ -149,6 +164,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             Arc::clone(log)
         };
+
         let outcome = self.read(&log, params, L::read)?;
         if let FetchOutcome::Data(info) = &outcome
             && is_new
@@ -172,8 +188,9 @@ impl<L: ReplicaLog> Partition<L> {
         let mut followers = state
             .followers()
             .filter(|followers| followers.may_go_idle(follower, fetch_offset, isr))?;
+
         let watch = begin()?;
-        followers.rest(follower.replica_id, Arc::clone(&watch), isr);
+        followers.mark_idle(follower.replica_id, Arc::clone(&watch), isr);
         Some(watch)
     }
 
@@ -185,22 +202,28 @@ impl<L: ReplicaLog> Partition<L> {
         log_end_offset: i64,
     ) -> Result<(), ErrorCode> {
         let image = self.host.image();
-        let (advanced, wants_change, is_overtaken, doubted) = {
+
+        // Decide under the locks, and act on the decisions after releasing them.
+        let effects = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
             let log = state.leader_log(self.host.broker_id)?;
             let mut followers = state.followers().ok_or(ErrorCode::NotLeaderOrFollower)?;
             let moment = state.moment(&self.host, log, &image.cluster);
+
             // Use the log end offset at read time, so that later appends do not count as lag.
             let at_read = Moment {
                 log_end_offset,
                 ..moment
             };
-            // Check only at or above the high watermark, as reads below it are always verified.
+            // A follower that fetches the same records again may have rejected them as corrupt.
+            // Reads below the high watermark are always verified, so only later offsets count.
             let is_stuck = params.fetch_offset >= moment.high_watermark
                 && followers.is_stuck(follower.replica_id, params.fetch_offset);
+
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
-            let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
+            let wants_isr_change = followers.maybe_expand(follower.replica_id, &at_read);
+
             let high_watermark = if progressed.end {
                 followers.high_watermark(&moment)
             } else {
@@ -210,32 +233,33 @@ impl<L: ReplicaLog> Partition<L> {
             if progressed.end {
                 self.mark_for_isr_check();
             }
-            let is_overtaken = (progressed.end || progressed.start)
-                && followers.is_follower_idle(follower.replica_id);
-            (
-                advanced || progressed.start,
-                wants_change,
-                is_overtaken,
-                is_stuck.then(|| Arc::clone(log)),
-            )
+
+            FetchEffects {
+                wakes_clients: advanced || progressed.start,
+                wants_isr_change,
+                moved_while_idle: (progressed.end || progressed.start)
+                    && followers.is_follower_idle(follower.replica_id),
+                log_to_verify: is_stuck.then(|| Arc::clone(log)),
+            }
         };
-        if let Some(log) = doubted {
-            // The follower may have rejected these unverified batches as corrupt.
+
+        if let Some(log) = effects.log_to_verify {
             log.look_for_damage(params.fetch_offset, params.max_bytes);
         }
-        if is_overtaken {
+        if effects.moved_while_idle {
             // This may be a stale, abandoned request. Wake the session to report the true position.
             self.follower_waiters.wake_all();
         }
-        if wants_change {
+        if effects.wants_isr_change {
             self.host.request_isr_change(&self.topic_partition);
         }
-        if advanced {
+        if effects.wakes_clients {
             self.waiters.wake_all();
         }
         Ok(())
     }
 
+    /// Checks that the reader's log has not diverged from `log`, and then reads with `read_log`.
     fn read(
         &self,
         log: &L,
@@ -251,6 +275,7 @@ impl<L: ReplicaLog> Partition<L> {
             if params.fetch_offset < log.log_start_offset() {
                 return Err(ErrorCode::OffsetOutOfRange);
             }
+
             if epoch < params.last_fetched_epoch || end_offset < params.fetch_offset {
                 return Ok(FetchOutcome::Diverging {
                     epoch,
@@ -261,18 +286,22 @@ impl<L: ReplicaLog> Partition<L> {
                 });
             }
         }
+
         // Only the leader checks: a follower verified its offset gaps before joining the ISR.
         if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        match read_log(
+
+        let result = read_log(
             log,
             params.fetch_offset,
             params.max_bytes,
             params.min_one_message,
             params.isolation,
-        ) {
+        );
+        match result {
             Ok(info) => Ok(FetchOutcome::Data(info)),
+            // The offset is within the log, but only remote storage has its records.
             Err(ReadError::OffsetOutOfRange {
                 offset,
                 log_start_offset,
@@ -287,10 +316,10 @@ impl<L: ReplicaLog> Partition<L> {
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
             Err(ReadError::Storage(error)) => {
                 // A read holds no lock, so a move may have replaced the log and renamed its files.
-                if self
+                let is_current_log = self
                     .log()
-                    .is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log))
-                {
+                    .is_ok_and(|current| std::ptr::eq(Arc::as_ptr(&current), log));
+                if is_current_log {
                     self.log_failed(&error);
                 }
                 Err(self.read_error_code(&error))
@@ -306,12 +335,14 @@ impl<L: ReplicaLog> Partition<L> {
             self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered())
         };
         let is_lost = || is_only_copy() || self.host.repairs.is_lost(&self.topic_partition);
+
         // A transaction index is rebuilt without another replica.
-        let is_of_index = error
+        let is_txn_index = error
             .path
             .extension()
             .is_some_and(|extension| extension == "txnindex");
-        if error.is_damage() && !is_of_index && is_lost() {
+
+        if error.is_damage() && !is_txn_index && is_lost() {
             ErrorCode::CorruptMessage
         } else {
             ErrorCode::KafkaStorageError
@@ -336,14 +367,17 @@ impl Partition {
     /// `cleanup.policy` keeps every record, so this is the only way to free its space.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_disk()?;
+
         // Hold the lock, so that a concurrent replica move cannot close the log or miss the new
         // start offset.
         let state = self.state();
         let log = state.leader_log(self.host.broker_id)?;
+
         let policy = log.config().cleanup_policy;
         if policy.compact && !policy.delete {
             return Err(ErrorCode::PolicyViolation);
         }
+
         let offset = if offset == -1 {
             log.high_watermark()
         } else {
@@ -352,8 +386,10 @@ impl Partition {
         if offset < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+
         let deleted = log.delete_records_before(offset);
         drop(state);
+
         let result = match deleted {
             Ok(_) => Ok(offset),
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),

@@ -86,10 +86,9 @@ pub struct AppendInfo {
 
 impl AppendInfo {
     fn with_duplicate_metadata(self, known: BatchMetadata) -> AppendInfo {
-        let (first_offset, last_offset) = (known.first_offset(), known.last_offset);
         AppendInfo {
-            first_offset,
-            last_offset,
+            first_offset: known.first_offset(),
+            last_offset: known.last_offset,
             log_append_time_ms: known.timestamp,
             duplicate: true,
             ..self
@@ -127,13 +126,9 @@ impl Log {
     /// Returns whether [`BatchInspection::Trusted`] saves decompressing a batch with this header.
     #[doc(hidden)]
     pub fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
-        self.validator(
-            &self.config(),
-            AppendOrigin::Client,
-            -1,
-            BatchInspection::Trusted,
-        )
-        .can_skip_decompression(header)
+        let config = self.config();
+        let validator = self.validator(&config, AppendOrigin::Client, -1, BatchInspection::Trusted);
+        validator.can_skip_decompression(header)
     }
 
     /// Validates `records` (magic 2 batches), assigns offsets and `leader_epoch`, and appends.
@@ -167,18 +162,22 @@ impl Log {
             origin,
             transaction,
         } = append;
+
+        // Validation is the expensive step, so it runs before the writer lock is taken.
         let config = self.config();
         let validator = Validator {
             max_decompressed_message_bytes,
             ..self.validator(&config, origin, leader_epoch, content)
         };
         let mut validated = validator.validate(records)?;
+
         let mut writer = self.lock_writer_if_open()?;
         let mut next_offset = self.log_end_offset();
         for batch in &mut validated.batches {
             batch.set_offset_and_epoch(next_offset, leader_epoch);
             next_offset = batch.header.next_offset();
         }
+
         self.append(
             &mut writer,
             &config,
@@ -198,14 +197,11 @@ impl Log {
         origin: AppendOrigin,
         transaction: AppendTransaction,
     ) -> Result<AppendInfo, AppendError> {
-        self.append_as_leader(
-            records,
-            leader_epoch,
-            LeaderAppend {
-                origin,
-                transaction,
-            },
-        )
+        let append = LeaderAppend {
+            origin,
+            transaction,
+        };
+        self.append_as_leader(records, leader_epoch, append)
     }
 
     /// Begins to verify that the producer's transaction includes this partition. Returns the guard
@@ -220,20 +216,23 @@ impl Log {
     ) -> Result<Option<VerificationGuard>, AppendError> {
         let mut writer = self.lock_writer_if_open()?;
         check_epoch_is_current(&writer, producer_id, producer_epoch)?;
+
         if writer
             .producers
             .has_ongoing_transaction(producer_id, producer_epoch)
         {
             return Ok(None);
         }
+
         let now_ms = self.clock.now_ms();
-        Ok(Some(writer.producers.verifications.begin(
+        let guard = writer.producers.verifications.begin(
             producer_id,
             producer_epoch,
             sequence,
             supports_epoch_bump,
             now_ms,
-        )))
+        );
+        Ok(Some(guard))
     }
 
     /// Appends batches that already carry their offsets and epochs.
@@ -241,6 +240,7 @@ impl Log {
         let batches = check_replicated_batches(records, &self.topic_partition)?;
         let mut writer = self.lock_writer_if_open()?;
         let log_end_offset = self.log_end_offset();
+
         let Some(first) = batches.first() else {
             return Ok(AppendInfo {
                 first_offset: -1,
@@ -250,19 +250,23 @@ impl Log {
                 ..AppendInfo::default()
             });
         };
-        let (base_offset, last_offset) = (first.header.base_offset, first.header.last_offset());
-        let end = batches
+
+        let base_offset = first.header.base_offset;
+        let first_batch_last_offset = first.header.last_offset();
+        let last_offset = batches
             .last()
-            .map_or(last_offset, |last| last.header.last_offset());
-        if !Segment::can_hold_offset(base_offset, end) {
+            .map_or(first_batch_last_offset, |last| last.header.last_offset());
+        if !Segment::can_hold_offset(base_offset, last_offset) {
             return Err(AppendError::UnexpectedAppendOffset(format!(
                 "Unexpected offsets in append to {}. One segment cannot hold the offsets from \
-                 {base_offset} to {end}.",
+                 {base_offset} to {last_offset}.",
                 self.topic_partition
             )));
         }
+
         if base_offset < log_end_offset {
-            if self.log_start_offset() < log_end_offset || last_offset < log_end_offset {
+            let has_records = self.log_start_offset() < log_end_offset;
+            if has_records || first_batch_last_offset < log_end_offset {
                 return Err(AppendError::UnexpectedAppendOffset(format!(
                     "Unexpected offset in append to {}. First offset {base_offset} is less than \
                      the next offset {log_end_offset}. Log start offset = {}",
@@ -270,12 +274,14 @@ impl Log {
                     self.log_start_offset()
                 )));
             }
+
             // If the leader's log starts inside a batch, the leader serves the whole batch, so an
             // empty log begins with it.
             self.check_space_for_reset()?;
             let emptied = self.start_at(&mut writer, base_offset);
             self.note(emptied)?;
         }
+
         self.append(
             &mut writer,
             &self.config(),
@@ -286,6 +292,9 @@ impl Log {
         )
     }
 
+    /// Checks batches that have their offsets against the segment size, the producer state and the
+    /// free disk space, and writes them. For a client's retry, it writes nothing and returns the
+    /// offsets of the original batch.
     pub(super) fn append(
         &self,
         writer: &mut WriterState,
@@ -299,6 +308,7 @@ impl Log {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Ok(AppendInfo::default());
         };
+
         let info = AppendInfo {
             first_offset: first.header.base_offset,
             last_offset: last.header.last_offset(),
@@ -317,6 +327,7 @@ impl Log {
             size_bytes,
             duplicate: false,
         };
+
         // Differs: a Kafka follower stalls on oversized segments, which a restore can create.
         if size_bytes as u64 > config.segment_bytes.max(0) as u64
             && origin != AppendOrigin::Replication
@@ -327,6 +338,8 @@ impl Log {
                 self.topic_partition, config.segment_bytes
             )));
         }
+
+        // Only collect the changes to the producer state here. `write` applies them.
         let mut updates: BTreeMap<i64, ProducerAppend> = BTreeMap::new();
         let mut completed_txns: Vec<CompletedTxn> = Vec::new();
         for batch in batches {
@@ -339,15 +352,18 @@ impl Log {
             {
                 return Ok(info.with_duplicate_metadata(known));
             }
-            let (producer_id, producers) = (producer_batch.producer_id, &writer.producers);
-            if producer_batch.is_transactional
+
+            let producer_id = producer_batch.producer_id;
+            let producers = &writer.producers;
+            let is_outside_transaction = producer_batch.is_transactional
                 && matches!(origin, AppendOrigin::Client | AppendOrigin::Coordinator)
-                && !producers.has_ongoing_transaction(producer_id, producer_batch.producer_epoch)
-            {
+                && !producers.has_ongoing_transaction(producer_id, producer_batch.producer_epoch);
+            if is_outside_transaction {
                 check_epoch_is_current(writer, producer_id, producer_batch.producer_epoch)?;
-                let is_data = matches!(producer_batch.kind, BatchKind::Data);
-                if is_data
-                    && transaction.verify
+
+                let needs_guard =
+                    matches!(producer_batch.kind, BatchKind::Data) && transaction.verify;
+                if needs_guard
                     && !producers
                         .verifications
                         .matches(producer_id, transaction.guard)
@@ -357,6 +373,7 @@ impl Log {
                     ));
                 }
             }
+
             let update = updates.entry(producer_id).or_insert_with(|| {
                 producers.prepare_update(producer_id).with_txn_rules(
                     transaction.version,
@@ -368,26 +385,28 @@ impl Log {
                 Err(error @ AppendError::OutOfOrderSequence(_))
                     if origin == AppendOrigin::Client =>
                 {
-                    return self
-                        .search_duplicate(writer, &producer_batch)?
-                        .map(|known| info.with_duplicate_metadata(known))
-                        .ok_or(error);
+                    // This may be a retry of a batch that the producer state no longer remembers.
+                    return match self.search_duplicate(writer, &producer_batch)? {
+                        Some(known) => Ok(info.with_duplicate_metadata(known)),
+                        None => Err(error),
+                    };
                 }
                 Err(error) => return Err(error),
             }
         }
-        let space = || crate::storage::fs::space(&self.dir()).ok();
-        if !self.dir_health.space.claim(
+
+        let measure_space = || crate::storage::fs::space(&self.dir()).ok();
+        let fits_on_disk = self.dir_health.space.claim(
             &self.topic_partition.topic,
             size_bytes as u64,
             self.dir_health.is_full(),
-            space,
-        ) {
-            self.note_unless_full::<()>(Err(StorageError::new(
-                self.dir(),
-                std::io::ErrorKind::StorageFull.into(),
-            )))?;
+            measure_space,
+        );
+        if !fits_on_disk {
+            let error = StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into());
+            self.note_unless_full::<()>(Err(error))?;
         }
+
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.note_unless_full(written)?;
         if self.dir_health.space.is_left() {
@@ -396,6 +415,8 @@ impl Log {
         Ok(info)
     }
 
+    /// Writes accepted batches to the active segment, after rolling it if necessary. Then
+    /// updates the producer state and the log end offset.
     pub(super) fn write(
         &self,
         writer: &mut WriterState,
@@ -417,6 +438,7 @@ impl Log {
         if !self.records_count_when_flushed {
             self.sync_topic_id_and_epochs()?;
         }
+
         let mut segment = self.active();
         let roll = RollParams {
             max_segment_ms: config.max_segment_ms(),
@@ -430,34 +452,35 @@ impl Log {
             self.roll_for_offsets(writer, config, (info.first_offset, info.last_offset))?;
             segment = self.active();
         }
+
         let position = segment.append(batches, !self.records_count_when_flushed)?;
         segment.schedule_writeback(&self.dir_health);
         if segment.has_padding() {
             self.chores.mark_padded();
         }
-        let next_offset = info.last_offset + 1;
+
         for update in updates.into_values() {
             writer.producers.update(update);
         }
-        for header in batches
-            .iter()
-            .map(|batch| &batch.header)
-            .filter(|header| header.is_transactional())
-        {
-            writer.producers.verifications.on_append(
-                header.producer_id,
-                header.producer_epoch,
-                header.is_control(),
-            );
+        for batch in batches {
+            let header = &batch.header;
+            if header.is_transactional() {
+                writer.producers.verifications.on_append(
+                    header.producer_id,
+                    header.producer_epoch,
+                    header.is_control(),
+                );
+            }
         }
         for completed in completed_txns {
-            segment.append_completed_txn(
-                completed,
-                writer.producers.last_stable_offset_after(completed),
-            )?;
+            let last_stable_offset = writer.producers.last_stable_offset_after(completed);
+            segment.append_completed_txn(completed, last_stable_offset)?;
             writer.producers.complete_txn(completed);
         }
-        // Advance only now, or a flush could move the recovery point past an unindexed abort.
+
+        // Advance the log end offset last. Otherwise a flush could move the recovery point past an
+        // abort that is not in the transaction index yet.
+        let next_offset = info.last_offset + 1;
         {
             let mut offsets = self.offsets();
             offsets.log_end = OffsetMetadata {
@@ -468,6 +491,7 @@ impl Log {
         }
         writer.producers.set_map_end_offset(next_offset);
         self.update_first_unstable(writer)?;
+
         if requires_syncs(config) {
             self.apply_flush_settings(writer, config)?;
         }

@@ -79,6 +79,7 @@ pub(super) struct ReadParams {
     pub(super) fetch_offset: i64,
     pub(super) max_bytes: usize,
     pub(super) min_one_message: bool,
+    /// Whether records that were recently appended to the active segment need no verification.
     pub(super) trusts_fresh: bool,
     /// The number of bytes at the fetch offset that the read pool has just verified.
     pub(super) verified_bytes: usize,
@@ -123,22 +124,27 @@ fn verified_length(
             .max(segment.base_offset()),
     };
     let until = start.position + len as u64;
+
     let verified = segment.verify(from, until)?;
-    if segment
+    let reached_known_damage = segment
         .damage_from(start.position)
-        .is_none_or(|damage| damage.bytes.start > verified.position)
-    {
+        .is_some_and(|damage| damage.bytes.start <= verified.position);
+    if !reached_known_damage {
+        // The range may end in a partial batch, whose checksum cannot be verified.
         segment.verify_readable(verified, until)?;
     }
+
     match segment.damage_from(start.position) {
         Some(damage) if damage.bytes.start <= start.position => Err(damage.into()),
         Some(damage) => {
-            Ok(len.min(usize::try_from(damage.bytes.start - start.position).unwrap_or(len)))
+            let intact_bytes = damage.bytes.start - start.position;
+            Ok(len.min(usize::try_from(intact_bytes).unwrap_or(len)))
         }
         None => Ok(len),
     }
 }
 
+/// Returns the position up to which a reader with this isolation level may read.
 fn readable_end(offsets: &Offsets, isolation: FetchIsolation) -> OffsetMetadata {
     match isolation {
         FetchIsolation::LogEnd => offsets.log_end,
@@ -158,10 +164,8 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_or_defer(
-            ReadParams::new(fetch_offset, max_bytes, min_one_message),
-            isolation,
-        )
+        let params = ReadParams::new(fetch_offset, max_bytes, min_one_message);
+        self.read_or_defer(params, isolation)
     }
 
     /// Like [`Log::read`], but leaves out empty batches where they would break a client.
@@ -173,13 +177,11 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_or_defer(
-            ReadParams {
-                is_consumer: true,
-                ..ReadParams::new(fetch_offset, max_bytes, min_one_message)
-            },
-            isolation,
-        )
+        let params = ReadParams {
+            is_consumer: true,
+            ..ReadParams::new(fetch_offset, max_bytes, min_one_message)
+        };
+        self.read_or_defer(params, isolation)
     }
 
     /// Returns whether `offset` lies before the segment in which the readable records end. A read
@@ -203,11 +205,11 @@ impl Log {
         max_bytes: usize,
         isolation: FetchIsolation,
     ) -> Result<Bytes, ReadError> {
-        let wanted = ReadParams {
+        let params = ReadParams {
             trusts_fresh: false,
             ..ReadParams::new(offset, max_bytes, true)
         };
-        let bytes = match self.read_with_params(wanted, isolation)?.records {
+        let bytes = match self.read_with_params(params, isolation)?.records {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
                 let mut bytes = vec![0; slice.len];
@@ -219,7 +221,8 @@ impl Log {
                 bytes.into()
             }
         };
-        // The last batch may be cut off.
+
+        // The last batch may be cut off, so find the end of the complete ones.
         let mut batches = Batches::new(&bytes);
         while batches.next().is_some_and(|batch| batch.is_ok()) {}
         Ok(bytes.slice(..batches.position()))
@@ -227,12 +230,12 @@ impl Log {
 
     pub(super) fn read_with_params(
         &self,
-        wanted: ReadParams,
+        params: ReadParams,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
         loop {
             let offsets = *self.offsets();
-            let info = self.read_at(offsets, wanted, isolation)?;
+            let info = self.read_at(offsets, params, isolation)?;
             // Retry after a concurrent segment swap: stale positions could expose batches beyond
             // the reader's isolation level.
             if self.offsets().swaps == offsets.swaps {
@@ -241,13 +244,15 @@ impl Log {
         }
     }
 
+    /// Reads within one snapshot of the log's `offsets`.
     fn read_at(
         &self,
         offsets: Offsets,
-        mut wanted: ReadParams,
+        mut params: ReadParams,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        let (fetch_offset, log_end_offset) = (wanted.fetch_offset, offsets.log_end.offset);
+        let fetch_offset = params.fetch_offset;
+        let log_end_offset = offsets.log_end.offset;
         let mut info = ReadInfo {
             records: Records::default(),
             first_entry_incomplete: false,
@@ -258,6 +263,7 @@ impl Log {
             aborted_transactions: (isolation == FetchIsolation::TransactionCommitted)
                 .then(Vec::new),
         };
+
         if fetch_offset < offsets.log_start_offset || fetch_offset > log_end_offset {
             return Err(ReadError::OffsetOutOfRange {
                 offset: fetch_offset,
@@ -265,18 +271,22 @@ impl Log {
                 log_end_offset,
             });
         }
-        let max = readable_end(&offsets, isolation);
-        if fetch_offset >= max.offset {
+
+        let limit = readable_end(&offsets, isolation);
+        if fetch_offset >= limit.offset {
             return Ok(info);
         }
         self.dir_health.check()?;
-        // Always verify if a follower fetches committed data: it is rebuilding or rejected it.
-        wanted.trusts_fresh &=
+
+        // A follower that fetches committed records is either rebuilding its log or has rejected
+        // them as corrupt, so they are always verified.
+        params.trusts_fresh &=
             isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
-        let is_on_disk = self.reading(|| {
-            self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info)
-        })?;
-        if !is_on_disk && fetch_offset >= self.log_start_offset() {
+
+        let active_base_offset = offsets.log_end.segment_base_offset;
+        let is_local =
+            self.reading(|| self.read_below(params, limit, active_base_offset, &mut info))?;
+        if !is_local && fetch_offset >= self.log_start_offset() {
             return Err(ReadError::OffsetOutOfRange {
                 offset: fetch_offset,
                 log_start_offset: offsets.log_start_offset,
@@ -301,11 +311,12 @@ impl Log {
         }
     }
 
-    /// Returns false if the records at the fetch offset are no longer local.
+    /// Fills `info` with the records below `limit` from the first segment that has any at or after
+    /// the fetch offset. Returns false if the records at the fetch offset are no longer local.
     fn read_below(
         &self,
-        wanted: ReadParams,
-        max: OffsetMetadata,
+        params: ReadParams,
+        limit: OffsetMetadata,
         active_base_offset: i64,
         info: &mut ReadInfo,
     ) -> Result<bool, StorageError> {
@@ -316,16 +327,18 @@ impl Log {
             trusts_fresh,
             mut verified_bytes,
             is_consumer,
-        } = wanted;
+        } = params;
+
         let mut candidate = self.floor_segment(fetch_offset);
-        if candidate.is_none() || wanted.is_empty() {
+        if candidate.is_none() || params.is_empty() {
             return Ok(candidate.is_some());
         }
+
         while let Some(segment) = candidate {
             let base_offset = segment.base_offset();
-            let end = match base_offset.cmp(&max.segment_base_offset) {
+            let end = match base_offset.cmp(&limit.segment_base_offset) {
                 std::cmp::Ordering::Less => segment.size_bytes(),
-                std::cmp::Ordering::Equal => max.position,
+                std::cmp::Ordering::Equal => limit.position,
                 std::cmp::Ordering::Greater => return Ok(true),
             };
             let Some(start) = segment.translate_offset(fetch_offset, end)? else {
@@ -336,29 +349,31 @@ impl Log {
                 }
                 continue;
             };
-            let wanted = if min_one_message {
+
+            let wanted_bytes = if min_one_message {
                 max_bytes.max(start.size_bytes)
             } else {
                 max_bytes
             };
-            let mut len = wanted.min((end - start.position) as usize);
+            let mut len = wanted_bytes.min((end - start.position) as usize);
             if len == 0 {
                 return Ok(true);
             }
-            info.first_entry_incomplete = wanted < start.size_bytes;
+            info.first_entry_incomplete = wanted_bytes < start.size_bytes;
+
             let is_fresh = trusts_fresh
                 && base_offset == active_base_offset
                 && segment.is_recently_written(start.position);
             let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
+
+            // A request thread must not wait for the disk. A cache miss fails this read, and the
+            // read pool repeats it.
             let is_inline = page_cache::mode() == MayWait::Never;
             if is_inline && len >= MIN_PROBED_BYTES && !info.first_entry_incomplete {
                 let file = segment.file()?;
                 let _call = fs::calls::Call::begin_read(&file);
-                page_cache::check_cached(
-                    &file,
-                    segment.path(),
-                    start.position..start.position + len as u64,
-                )?;
+                let range = start.position..start.position + len as u64;
+                page_cache::check_cached(&file, segment.path(), range)?;
             }
 
             // Records are read without the segment's lock, so the pool may wait for them.
@@ -377,15 +392,18 @@ impl Log {
             if is_consumer && segment.has_empty_batches() && !info.first_entry_incomplete {
                 let bytes =
                     page_cache::with_mode(mode, || segment.read_bytes(start.position, len))?;
-                if let Some(kept) = remove_empty_batches(&bytes, max.offset) {
+                if let Some(kept) = remove_empty_batches(&bytes, limit.offset) {
                     info.records = Records::Bytes(kept);
                 }
-                // If nothing follows, the empty batch is sent so that the position reaches the end.
+                // Read on if there were only empty batches. If nothing follows them, an empty batch
+                // is sent so that the consumer's position reaches the end.
                 if let Some(next_offset) = offset_after_empty_batches(&bytes)
-                    && next_offset < max.offset
+                    && next_offset < limit.offset
                     && !self.is_in_unchecked_gap(next_offset)
                 {
-                    (fetch_offset, verified_bytes, candidate) = (next_offset, 0, Some(segment));
+                    fetch_offset = next_offset;
+                    verified_bytes = 0;
+                    candidate = Some(segment);
                     continue;
                 }
             }
@@ -398,9 +416,10 @@ impl Log {
                 let upper_bound = segment
                     .offset_after_position(start.position + len as u64)?
                     .or_else(next_segment)
-                    .unwrap_or(max.offset);
+                    .unwrap_or(limit.offset);
                 *aborted =
-                    self.collect_aborted(segment, fetch_offset, upper_bound.min(max.offset))?;
+                    self.collect_aborted(segment, fetch_offset, upper_bound.min(limit.offset))?;
+
                 // A concurrent deletion may have removed a transaction index that these records
                 // need.
                 if base_offset != active_base_offset
@@ -415,6 +434,7 @@ impl Log {
         Ok(true)
     }
 
+    /// Returns the aborted transactions that overlap `[from, to)`, searching from `first` on.
     pub(super) fn collect_aborted(
         &self,
         first: Arc<Segment>,
@@ -429,6 +449,7 @@ impl Log {
             }
             candidate = self.higher_segment(segment.base_offset());
         }
+
         Ok(found
             .iter()
             .map(|txn| AbortedTransaction {
@@ -462,11 +483,13 @@ impl Log {
         from: i64,
         to: i64,
     ) -> Result<Vec<AbortedTxn>, StorageError> {
-        let (segments, mut found) = (self.all_segments(), Vec::new());
-        for segment in &segments[segments
-            .partition_point(|it| it.base_offset() <= from)
-            .saturating_sub(1)..]
-        {
+        let segments = self.all_segments();
+        let first = segments
+            .partition_point(|segment| segment.base_offset() <= from)
+            .saturating_sub(1);
+
+        let mut found = Vec::new();
+        for segment in &segments[first..] {
             if segment.collect_aborted(from, to, &mut found)? {
                 break;
             }
@@ -489,6 +512,7 @@ impl Log {
         timestamp: i64,
     ) -> Result<Option<TimestampAndOffset>, StorageError> {
         let offsets = *self.offsets();
+
         let without_time = |offset, leader_epoch: Option<i32>| {
             Ok(Some(TimestampAndOffset {
                 timestamp: -1,
@@ -496,16 +520,13 @@ impl Log {
                 leader_epoch: leader_epoch.unwrap_or(-1),
             }))
         };
-        let record = |found: Option<(i64, i64, i32)>| {
-            Ok(
-                found.map(|(timestamp, offset, leader_epoch)| TimestampAndOffset {
-                    timestamp,
-                    offset,
-                    leader_epoch,
-                }),
-            )
+        let of_record = |(timestamp, offset, leader_epoch)| TimestampAndOffset {
+            timestamp,
+            offset,
+            leader_epoch,
         };
         let with_epoch = |offset| without_time(offset, self.epoch_of(offset));
+
         match timestamp {
             EARLIEST_LOCAL_TIMESTAMP if self.is_tiered() => {
                 with_epoch(self.local_log_start_offset())
@@ -515,7 +536,7 @@ impl Log {
                 let epoch = self
                     .epochs()
                     .earliest()
-                    .filter(|&(_, begins)| begins <= start)
+                    .filter(|&(_, epoch_start)| epoch_start <= start)
                     .map(|(epoch, _)| epoch);
                 without_time(start, epoch)
             }
@@ -536,7 +557,7 @@ impl Log {
                     }
                 }
                 match latest {
-                    Some((_, segment)) => record(segment.find_max_timestamp()?),
+                    Some((_, segment)) => Ok(segment.find_max_timestamp()?.map(of_record)),
                     None => Ok(None),
                 }
             }
@@ -548,7 +569,7 @@ impl Log {
                         && let Some(found) =
                             segment.find_offset_by_timestamp(timestamp, offsets.log_start_offset)?
                     {
-                        return record(Some(found));
+                        return Ok(Some(of_record(found)));
                     }
                 }
                 Ok(None)

@@ -207,7 +207,7 @@ impl Segment {
         let header = batch.header();
         let ascending =
             header.base_offset >= next_offset && header.last_offset() >= header.base_offset;
-        if ascending && self.is_relative(header.last_offset()) {
+        if ascending && self.can_index(header.last_offset()) {
             Ok(())
         } else {
             let (first, last) = (header.base_offset, header.last_offset());
