@@ -158,20 +158,20 @@ fn chained_router_transforms_cannot_exhaust_memory() {
 
 #[test]
 fn no_error_of_a_sink_repeats_a_password_of_its_config() {
-    let stage = Harness::new(&[]);
-    stage.script().judge = Some(Box::new(|_| {
+    let harness = Harness::new(&[]);
+    harness.script().judge = Some(Box::new(|_| {
         Err(ConnectError::failed(
             r"got hunter2/hunter2, or hunter2\/hunter2",
         ))
     }));
-    stage.broker.produce("in", &["a"]);
-    stage.create(
+    harness.broker.produce("in", &["a"]);
+    harness.create(
         json!({"topics": "in", "pin": "hunter2/hunter2", "errors.restart.enable": "false"}),
     );
     assert!(
-        stage.trace().contains("got [hidden], or [hidden]"),
+        harness.trace().contains("got [hidden], or [hidden]"),
         "{}",
-        stage.trace()
+        harness.trace()
     );
 }
 

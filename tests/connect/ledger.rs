@@ -178,15 +178,15 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
 }
 
 /// Starts the scripted source, and returns its task's context.
-fn source(stage: &Harness) -> Context {
-    stage.create(json!({"pin": "hunter2-hunter2"}));
-    eventually("the task has started", || stage.script().context.take())
+fn source(harness: &Harness) -> Context {
+    harness.create(json!({"pin": "hunter2-hunter2"}));
+    eventually("the task has started", || harness.script().context.take())
 }
 
 #[test]
 fn a_ledger_has_a_limit_and_shows_no_secret() {
-    let stage = Harness::new(&[]);
-    let context = source(&stage);
+    let harness = Harness::new(&[]);
+    let context = source(&harness);
     for table in 0..1003 {
         context.record(
             &Discrepancy::new("lost", table, "hunter2-hunter2 is gone", "look"),
@@ -203,7 +203,7 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
     });
     let count = |entry: &Value| entry["count"].as_u64().expect("a count");
     let entries = eventually("all is counted", || {
-        let entries = stage.ask("GET", "/status", None)["connector"]["ledger"]
+        let entries = harness.ask("GET", "/status", None)["connector"]["ledger"]
             .as_array()
             .cloned()?;
         (entries.iter().map(count).sum::<u64>() == 1003).then_some(entries)
@@ -222,11 +222,17 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
 #[test]
 fn a_snapshot_request_is_redelivered_to_tasks_until_done() {
     for properties in [&[][..], &[("group.id", "g")]] {
-        let stage = Harness::new(properties);
-        let first = source(&stage);
-        stage.task("RUNNING");
+        let harness = Harness::new(properties);
+        let first = source(&harness);
+        harness.task("RUNNING");
         let mut command = ottla(&[
-            "connect", "snapshot", "c", "good", "bad", "--url", &stage.url,
+            "connect",
+            "snapshot",
+            "c",
+            "good",
+            "bad",
+            "--url",
+            &harness.url,
         ]);
         let command = command
             .stdout(Stdio::piped())
@@ -253,23 +259,23 @@ fn a_snapshot_request_is_redelivered_to_tasks_until_done() {
                     .contains("cannot read bad again: no such table")
         );
 
-        stage.ask("POST", "/tasks/0/restart", None);
+        harness.ask("POST", "/tasks/0/restart", None);
         let second = eventually("the task has started again", || {
-            stage.script().context.take()
+            harness.script().context.take()
         });
         assert_eq!(second.snapshot_requests(), requests[..1]);
         second.report_snapshot(&requests[0], SnapshotProgress::Done(9));
         assert_eq!(second.snapshot_requests(), []);
         let is_done = |snapshot: &Value| snapshot["state"] == "DONE" && snapshot["rows"] == 9;
         eventually("it is done", || {
-            is_done(&stage.ask("GET", "/status", None)["snapshots"][0]).then_some(())
+            is_done(&harness.ask("GET", "/status", None)["snapshots"][0]).then_some(())
         });
 
-        stage.ask("POST", "/snapshots", Some(&json!({"tables": ["a", "b"]})));
+        harness.ask("POST", "/snapshots", Some(&json!({"tables": ["a", "b"]})));
         let open = second.snapshot_requests();
         let cancel = |tables: &[&str]| {
             run_subcommand(
-                &stage.url,
+                &harness.url,
                 &[&["snapshot", "c", "--cancel"][..], tables].concat(),
             )
         };
@@ -286,7 +292,7 @@ fn a_snapshot_request_is_redelivered_to_tasks_until_done() {
         );
         second.report_snapshot(&open[0], SnapshotProgress::Running(3));
         let late = || {
-            Some(stage.ask("GET", "/status", None)["snapshots"][2].clone())
+            Some(harness.ask("GET", "/status", None)["snapshots"][2].clone())
                 .filter(|snapshot| snapshot["rows"] == 3)
         };
         assert_eq!(

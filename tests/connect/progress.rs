@@ -11,27 +11,30 @@ use crate::scripted::{Harness, Step, batch};
 
 const OLD_TIMESTAMP_MS: i64 = 1_000_000_000_000;
 
-fn task_metric(stage: &Harness, name: &str) -> Option<f64> {
-    metric(&stage.url, &format!(r#"{name}{{connector="c",task="0"}}"#))
+fn task_metric(harness: &Harness, name: &str) -> Option<f64> {
+    metric(
+        &harness.url,
+        &format!(r#"{name}{{connector="c",task="0"}}"#),
+    )
 }
 
 #[test]
 fn the_lag_of_a_sink_grows_while_it_is_stuck() {
-    let stage = Harness::new(&[]);
+    let harness = Harness::new(&[]);
     let wait_for_lag = |lag: f64| {
         eventually("the lag", || {
-            task_metric(&stage, "sink_task_sink_record_lag_max").filter(|now| *now == lag)
+            task_metric(&harness, "sink_task_sink_record_lag_max").filter(|now| *now == lag)
         })
     };
-    stage.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
-    stage.broker.produce("in", &["a"]);
-    stage.create(json!({"topics": "in", "errors.retry.delay.max.ms": "200"}));
+    harness.script().judge = Some(Box::new(|_| Err(ConnectError::retriable("away"))));
+    harness.broker.produce("in", &["a"]);
+    harness.create(json!({"topics": "in", "errors.retry.delay.max.ms": "200"}));
     wait_for_lag(1.0);
-    stage.broker.produce("in", &["b", "c"]);
+    harness.broker.produce("in", &["b", "c"]);
     wait_for_lag(3.0);
     assert_eq!(
         metric(
-            &stage.url,
+            &harness.url,
             r#"sink_task_partition_lag{connector="c",task="0",topic="in",partition="0"}"#
         ),
         Some(3.0)
@@ -41,19 +44,19 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
             "task_last_commit_timestamp_seconds",
             "task_last_record_age_seconds",
         ]
-        .map(|name| task_metric(&stage, name).is_some())
+        .map(|name| task_metric(&harness, name).is_some())
     };
     assert_eq!(times(), [false; 2]);
-    stage.script().judge = None;
+    harness.script().judge = None;
     wait_for_lag(0.0);
     assert_eq!(times(), [true; 2]);
 }
 
 #[test]
 fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
-    let stage = Harness::new(&[]);
+    let harness = Harness::new(&[]);
     let config = ClientConfig::builder(ClientKind::Producer)
-        .flag("bootstrap.servers", &stage.broker.address)
+        .flag("bootstrap.servers", &harness.broker.address)
         .flag("transactional.id", "t");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -81,10 +84,10 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
     });
     let wait_for_lag = |lag: f64| {
         eventually("the lag", || {
-            task_metric(&stage, "sink_task_sink_record_lag").filter(|now| *now == lag)
+            task_metric(&harness, "sink_task_sink_record_lag").filter(|now| *now == lag)
         })
     };
-    stage.create(json!({"topics": "in", "consumer.override.isolation.level": "read_committed"}));
+    harness.create(json!({"topics": "in", "consumer.override.isolation.level": "read_committed"}));
     wait_for_lag(1.0);
     runtime
         .block_on(producer.abort_transaction())
@@ -94,19 +97,19 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
 
 #[test]
 fn source_lag_is_the_age_of_its_last_record() {
-    let stage = Harness::new(&[]);
+    let harness = Harness::new(&[]);
     let mut old = batch(&["a"], Some(1));
     old.records[0].timestamp = Some(OLD_TIMESTAMP_MS);
-    stage.script().steps.push_back(Step::Batch(old));
-    stage.create(json!({}));
+    harness.script().steps.push_back(Step::Batch(old));
+    harness.create(json!({}));
     let now = eventually("the commit", || {
-        task_metric(&stage, "task_last_commit_timestamp_seconds")
+        task_metric(&harness, "task_last_commit_timestamp_seconds")
     });
     let age = now - OLD_TIMESTAMP_MS as f64 / 1000.0;
     let is_about_the_age = |seconds: f64| (seconds / age - 1.0).abs() < 0.001;
-    assert!(task_metric(&stage, "task_last_record_age_seconds").is_some_and(is_about_the_age));
+    assert!(task_metric(&harness, "task_last_record_age_seconds").is_some_and(is_about_the_age));
     assert!(
-        task_metric(&stage, "source_task_milliseconds_behind_source")
+        task_metric(&harness, "source_task_milliseconds_behind_source")
             .is_some_and(|ms| is_about_the_age(ms / 1000.0))
     );
 }

@@ -11,8 +11,8 @@ use crate::scripted::{Harness, Step, batch};
 
 #[test]
 fn a_source_retains_rejected_records_without_duplicating_others() {
-    let stage = Harness::new(&[]);
-    stage.broker.tool(&[
+    let harness = Harness::new(&[]);
+    harness.broker.tool(&[
         "topics",
         "--create",
         "--topic",
@@ -26,32 +26,37 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         record.partition = Some(1);
         mixed.records.push(record);
     }
-    stage
+    harness
         .script()
         .steps
         .extend([batch(&["a"], Some(1)), mixed, batch(&["c"], Some(3))].map(Step::Batch));
-    stage.create(json!({"producer.override.max.block.ms": "500"}));
+    harness.create(json!({"producer.override.max.block.ms": "500"}));
     eventually("it says why", || {
-        stage
+        harness
             .trace()
             .contains("cannot write to narrow")
             .then_some(())
     });
-    let of_task = |name: &str| metric(&stage.url, &format!(r#"{name}{{connector="c",task="0"}}"#));
+    let of_task = |name: &str| {
+        metric(
+            &harness.url,
+            &format!(r#"{name}{{connector="c",task="0"}}"#),
+        )
+    };
     eventually("it has tried again", || {
         of_task("task_failures_total").filter(|failures| *failures >= 3.0)
     });
     assert_eq!(
         (
-            stage.offset(),
+            harness.offset(),
             of_task("source_task_source_record_active_count")
         ),
         (json!({"position": 1}), Some(4.0))
     );
-    stage.ask("PUT", "/pause", None);
-    stage.task("PAUSED");
+    harness.ask("PUT", "/pause", None);
+    harness.task("PAUSED");
 
-    stage.broker.tool(&[
+    harness.broker.tool(&[
         "topics",
         "--alter",
         "--topic",
@@ -59,12 +64,12 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         "--partitions",
         "2",
     ]);
-    stage.ask("PUT", "/resume", None);
-    stage.wait_until("it goes on", |script| script.committed == Some(3));
+    harness.ask("PUT", "/resume", None);
+    harness.wait_until("it goes on", |script| script.committed == Some(3));
     assert_eq!(
         [
-            stage.broker.consume("out", 3),
-            stage.broker.consume("narrow", 3)
+            harness.broker.consume("out", 3),
+            harness.broker.consume("narrow", 3)
         ],
         [["a", "b", "c"], ["x", "y", "z"]]
     );
@@ -75,7 +80,7 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         ),
         (Some(0.0), Some(6.0))
     );
-    let script = stage.script();
+    let script = harness.script();
     assert_eq!(
         (script.starts, script.places.iter().flatten().count()),
         (1, 6)
@@ -85,8 +90,8 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
 #[test]
 fn good_records_in_a_rejected_batch_arrive_without_a_restart() {
     for restarts in ["true", "false"] {
-        let stage = Harness::new(&[("errors.restart.enable", restarts)]);
-        stage.broker.tool(&[
+        let harness = Harness::new(&[("errors.restart.enable", restarts)]);
+        harness.broker.tool(&[
             "topics",
             "--create",
             "--topic",
@@ -98,18 +103,18 @@ fn good_records_in_a_rejected_batch_arrive_without_a_restart() {
         for place in [0, 2] {
             mixed.records[place].key = Data::schemaless(place.to_string());
         }
-        stage.script().steps.push_back(Step::Batch(mixed));
-        stage.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
-        stage.wait_until("it is through", |script| script.committed == Some(3));
-        assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
-        assert_eq!(stage.script().starts, 1);
+        harness.script().steps.push_back(Step::Batch(mixed));
+        harness.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
+        harness.wait_until("it is through", |script| script.committed == Some(3));
+        assert_eq!(harness.broker.consume("out", 2), ["a", "b"]);
+        assert_eq!(harness.script().starts, 1);
     }
 }
 
 #[test]
 fn a_failed_source_resumes_after_the_last_tolerated_record() {
-    let stage = Harness::new(&[("offset.flush.timeout.ms", "60000")]);
-    stage.broker.tool(&[
+    let harness = Harness::new(&[("offset.flush.timeout.ms", "60000")]);
+    harness.broker.tool(&[
         "topics",
         "--create",
         "--topic",
@@ -121,14 +126,14 @@ fn a_failed_source_resumes_after_the_last_tolerated_record() {
     for place in [0, 2] {
         mixed.records[place].key = Data::schemaless(place.to_string());
     }
-    stage
+    harness
         .script()
         .steps
         .extend([Step::Batch(mixed), Step::Fail(ConnectError::failed("down"))]);
-    stage.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
-    stage.wait_until("it has restarted", |script| script.starts == 2);
-    assert_eq!(stage.script().started_at, Some(3));
-    assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
+    harness.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
+    harness.wait_until("it has restarted", |script| script.starts == 2);
+    assert_eq!(harness.script().started_at, Some(3));
+    assert_eq!(harness.broker.consume("out", 2), ["a", "b"]);
 }
 
 #[test]

@@ -11,8 +11,8 @@ const EXACTLY_ONCE: [(&str, &str); 2] = [
     ("exactly.once.source.support", "enabled"),
 ];
 
-fn enqueue_batches(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
-    stage.script().steps.extend(
+fn enqueue_batches(harness: &Harness, batches: &[(&[&str], Option<i64>)]) {
+    harness.script().steps.extend(
         batches
             .iter()
             .map(|(values, position)| Step::Batch(batch(values, *position))),
@@ -21,35 +21,35 @@ fn enqueue_batches(stage: &Harness, batches: &[(&[&str], Option<i64>)]) {
 
 #[test]
 fn a_panicked_task_resumes_after_the_delivered_records() {
-    let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
-    enqueue_batches(&stage, &[(&["a", "b"], Some(2))]);
-    stage.script().steps.push_back(Step::Panic);
-    stage.create(json!({"topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "1"}));
-    stage.wait_until("it has restarted", |script| script.starts == 2);
-    assert_eq!(stage.script().started_at, Some(2));
+    let harness = Harness::new(&[("offset.flush.interval.ms", "600000")]);
+    enqueue_batches(&harness, &[(&["a", "b"], Some(2))]);
+    harness.script().steps.push_back(Step::Panic);
+    harness.create(json!({"topic.creation.default.partitions": "3", "topic.creation.default.replication.factor": "1"}));
+    harness.wait_until("it has restarted", |script| script.starts == 2);
+    assert_eq!(harness.script().started_at, Some(2));
     assert!(
-        stage
+        harness
             .task("RUNNING")
             .to_string()
             .contains("has panicked, which is a bug in it: as the script says")
     );
     assert!(
-        stage
+        harness
             .broker
             .tool(&["topics", "--describe", "--topic", "out"])
             .contains("PartitionCount: 3")
     );
     assert_eq!(
-        stage.ask("GET", "/topics", None),
+        harness.ask("GET", "/topics", None),
         json!({"c": {"topics": ["out"]}})
     );
 }
 
 #[test]
 fn only_the_initial_source_offset_is_stored_immediately() {
-    let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
+    let harness = Harness::new(&[("offset.flush.interval.ms", "600000")]);
     enqueue_batches(
-        &stage,
+        &harness,
         &[
             (&["definition"], None),
             (&[], Some(1)),
@@ -59,15 +59,15 @@ fn only_the_initial_source_offset_is_stored_immediately() {
             (&["b"], Some(5)),
         ],
     );
-    stage.create(json!({}));
-    assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
-    assert_eq!(stage.offset(), json!({"position": 1}));
+    harness.create(json!({}));
+    assert_eq!(harness.broker.consume("out", 3), ["definition", "a", "b"]);
+    assert_eq!(harness.offset(), json!({"position": 1}));
 }
 
 #[test]
 fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
-    let stage = Harness::new(&[]);
-    stage.broker.tool(&[
+    let harness = Harness::new(&[]);
+    harness.broker.tool(&[
         "topics",
         "--create",
         "--topic",
@@ -77,38 +77,42 @@ fn no_offset_is_stored_past_a_record_that_the_broker_refuses() {
     ]);
     let large = "x".repeat(1000);
     enqueue_batches(
-        &stage,
+        &harness,
         &[(&["a"], Some(1)), (&[&large], Some(2)), (&["b"], Some(3))],
     );
-    stage.create(json!({}));
-    assert!(stage.trace().ends_with(
+    harness.create(json!({}));
+    assert!(harness.trace().ends_with(
         "it does not restart by itself, because each try would write the same records again"
     ));
-    assert_eq!(stage.offset(), json!({"position": 1}));
+    assert_eq!(harness.offset(), json!({"position": 1}));
 
-    stage.script().places.clear();
-    enqueue_batches(&stage, &[(&[&large, "c"], Some(4))]);
-    stage.create(json!({"errors.tolerance": "all"}));
-    stage.wait_until("it is skipped", |script| script.committed == Some(4));
+    harness.script().places.clear();
+    enqueue_batches(&harness, &[(&[&large, "c"], Some(4))]);
+    harness.create(json!({"errors.tolerance": "all"}));
+    harness.wait_until("it is skipped", |script| script.committed == Some(4));
     assert!(matches!(
-        stage.script().places[..],
+        harness.script().places[..],
         [.., None, Some(Written { partition: 0, .. })]
     ));
 }
 
 #[test]
 fn error_tolerance_does_not_skip_records_on_config_errors() {
-    let stage = Harness::new(&[("errors.restart.enable", "false")]);
-    enqueue_batches(&stage, &[(&["a"], Some(1))]);
-    stage.create(json!({
+    let harness = Harness::new(&[("errors.restart.enable", "false")]);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.create(json!({
         "errors.tolerance": "all", "transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": "out",
         "transforms.r.replacement": "my topic",
     }));
-    assert!(stage.trace().contains("Topic name is invalid: 'my topic'"));
-    assert!(stage.offset().is_null());
+    assert!(
+        harness
+            .trace()
+            .contains("Topic name is invalid: 'my topic'")
+    );
+    assert!(harness.offset().is_null());
 
-    let stage = Harness::new(&[("errors.restart.enable", "false")]);
-    stage.broker.tool(&[
+    let harness = Harness::new(&[("errors.restart.enable", "false")]);
+    harness.broker.tool(&[
         "topics",
         "--create",
         "--topic",
@@ -119,31 +123,31 @@ fn error_tolerance_does_not_skip_records_on_config_errors() {
         "max.message.bytes=4000000",
     ]);
     let half = "x".repeat(600_000);
-    enqueue_batches(&stage, &[(&[&half, &half], Some(2))]);
-    stage.create(json!({
+    enqueue_batches(&harness, &[(&[&half, &half], Some(2))]);
+    harness.create(json!({
         "errors.tolerance": "all", "producer.override.batch.size": "1500000", "producer.override.max.request.size": "4000000",
         "producer.override.linger.ms": "1000",
     }));
-    assert!(stage.trace().contains("cannot write to out"));
-    assert!(stage.offset().is_null());
+    assert!(harness.trace().contains("cannot write to out"));
+    assert!(harness.offset().is_null());
 }
 
 #[test]
 fn a_hung_task_is_abandoned() {
-    let stage = Harness::new(&[("task.shutdown.graceful.timeout.ms", "100")]);
-    stage.script().steps.push_back(Step::Hang);
-    stage.create(json!({}));
-    stage.wait_until("it hangs", |script| script.steps.is_empty());
-    stage.ask("POST", "/tasks/0/restart", None);
-    enqueue_batches(&stage, &[(&["a"], Some(1))]);
-    stage.wait_until("a new task works", |script| script.committed == Some(1));
+    let harness = Harness::new(&[("task.shutdown.graceful.timeout.ms", "100")]);
+    harness.script().steps.push_back(Step::Hang);
+    harness.create(json!({}));
+    harness.wait_until("it hangs", |script| script.steps.is_empty());
+    harness.ask("POST", "/tasks/0/restart", None);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.wait_until("a new task works", |script| script.committed == Some(1));
 }
 
 #[test]
 fn a_transaction_ends_only_where_offsets_cover_its_records() {
-    let stage = Harness::new(&EXACTLY_ONCE);
+    let harness = Harness::new(&EXACTLY_ONCE);
     enqueue_batches(
-        &stage,
+        &harness,
         &[
             (&["a"], None),
             (&["b"], Some(2)),
@@ -151,29 +155,29 @@ fn a_transaction_ends_only_where_offsets_cover_its_records() {
             (&[], None),
         ],
     );
-    stage.script().steps.push_back(Step::Panic);
-    enqueue_batches(&stage, &[(&["c"], Some(3))]);
-    stage.create(json!({}));
-    stage.wait_until("the second task commits", |script| {
+    harness.script().steps.push_back(Step::Panic);
+    enqueue_batches(&harness, &[(&["c"], Some(3))]);
+    harness.create(json!({}));
+    harness.wait_until("the second task commits", |script| {
         script.committed == Some(3)
     });
-    assert_eq!(stage.broker.consume("out", 3), ["a", "b", "c"]);
+    assert_eq!(harness.broker.consume("out", 3), ["a", "b", "c"]);
     assert_eq!(
-        stage.broker.consume("offsets", 2),
+        harness.broker.consume("offsets", 2),
         [r#"{"position":2}"#, r#"{"position":3}"#]
     );
-    let script = stage.script();
+    let script = harness.script();
     assert_eq!((script.started_at, script.places.len()), (Some(2), 3));
 }
 
 #[test]
 fn a_transaction_with_a_bad_record_is_not_tried_again() {
-    let stage = Harness::new(&[
+    let harness = Harness::new(&[
         EXACTLY_ONCE[0],
         EXACTLY_ONCE[1],
         ("offset.flush.timeout.ms", "600000"),
     ]);
-    stage.broker.tool(&[
+    harness.broker.tool(&[
         "topics",
         "--create",
         "--topic",
@@ -181,9 +185,9 @@ fn a_transaction_with_a_bad_record_is_not_tried_again() {
         "--config",
         "max.message.bytes=500",
     ]);
-    enqueue_batches(&stage, &[(&[&"x".repeat(1000)], Some(1))]);
-    stage.create(json!({}));
-    let trace = stage.trace();
+    enqueue_batches(&harness, &[(&[&"x".repeat(1000)], Some(1))]);
+    harness.create(json!({}));
+    let trace = harness.trace();
     assert!(
         trace.contains("raise the topic's max.message.bytes")
             && trace.contains("it does not restart by itself"),
@@ -193,49 +197,49 @@ fn a_transaction_with_a_bad_record_is_not_tried_again() {
 
 #[test]
 fn a_connector_ends_its_transactions_and_may_have_its_own_topic_of_offsets() {
-    let stage = Harness::new(&EXACTLY_ONCE);
+    let harness = Harness::new(&EXACTLY_ONCE);
     let mut last = batch(&["b"], Some(2));
     last.ends_transaction = true;
-    stage.script().steps.extend([
+    harness.script().steps.extend([
         Step::Batch(batch(&["a"], Some(1))),
         Step::Batch(last),
         Step::Batch(batch(&["open"], Some(3))),
     ]);
-    stage.create(json!({"transaction.boundary": "connector", "offsets.storage.topic": "own"}));
-    stage.wait_until("all is polled", |script| {
+    harness.create(json!({"transaction.boundary": "connector", "offsets.storage.topic": "own"}));
+    harness.wait_until("all is polled", |script| {
         script.steps.is_empty() && script.committed == Some(2)
     });
-    stage.ask("PUT", "/stop", None);
+    harness.ask("PUT", "/stop", None);
     eventually("the task is gone", || {
-        (stage.ask("GET", "/status", None)["tasks"] == json!([])).then_some(())
+        (harness.ask("GET", "/status", None)["tasks"] == json!([])).then_some(())
     });
-    assert_eq!(stage.offset(), json!({"position": 2}));
+    assert_eq!(harness.offset(), json!({"position": 2}));
     assert_eq!(
         [
-            stage.broker.consume("own", 1),
-            stage.broker.consume("offsets", 1)
+            harness.broker.consume("own", 1),
+            harness.broker.consume("offsets", 1)
         ],
         [[r#"{"position":2}"#]; 2]
     );
 
-    stage.ask("DELETE", "/offsets", None);
-    assert!(stage.offset().is_null());
+    harness.ask("DELETE", "/offsets", None);
+    assert!(harness.offset().is_null());
 }
 
 #[test]
 fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
     for support in ["enabled", "disabled"] {
-        let stage = Harness::new(&[
+        let harness = Harness::new(&[
             ("group.id", "g"),
             ("exactly.once.source.support", support),
             ("offset.flush.interval.ms", "600000"),
         ]);
-        enqueue_batches(&stage, &[(&["a"], Some(1))]);
-        stage.script().steps.push_back(Step::Panic);
-        stage.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
-        stage.wait_until("it has restarted", |script| script.starts == 2);
+        enqueue_batches(&harness, &[(&["a"], Some(1))]);
+        harness.script().steps.push_back(Step::Panic);
+        harness.create(json!({"transaction.boundary": "interval", "offsets.storage.topic": "own"}));
+        harness.wait_until("it has restarted", |script| script.starts == 2);
         assert_eq!(
-            stage.broker.consume("offsets", 1),
+            harness.broker.consume("offsets", 1),
             [r#"{"position":1}"#],
             "{support}"
         );
@@ -244,54 +248,54 @@ fn a_failing_tasks_offsets_are_copied_to_the_worker_offsets_topic() {
 
 #[test]
 fn another_address_of_the_same_cluster_writes_no_offset_outside_a_transaction() {
-    let stage = Harness::new(&EXACTLY_ONCE);
-    enqueue_batches(&stage, &[(&["a"], Some(1)), (&["b"], Some(2))]);
-    stage.create(json!({"producer.override.bootstrap.servers": stage.broker.address.replace("127.0.0.1", "localhost")}));
-    stage.wait_until("the last commit", |script| script.committed == Some(2));
+    let harness = Harness::new(&EXACTLY_ONCE);
+    enqueue_batches(&harness, &[(&["a"], Some(1)), (&["b"], Some(2))]);
+    harness.create(json!({"producer.override.bootstrap.servers": harness.broker.address.replace("127.0.0.1", "localhost")}));
+    harness.wait_until("the last commit", |script| script.committed == Some(2));
     assert_eq!(
-        stage.broker.consume("offsets", 2),
+        harness.broker.consume("offsets", 2),
         [r#"{"position":1}"#, r#"{"position":2}"#]
     );
 }
 
 #[test]
 fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
-    let stage = Harness::new(&EXACTLY_ONCE);
-    enqueue_batches(&stage, &[(&["a"], Some(1))]);
-    stage.create(
+    let harness = Harness::new(&EXACTLY_ONCE);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.create(
         json!({"transaction.boundary": "interval", "transaction.boundary.interval.ms": "10"}),
     );
-    stage.wait_until("the first commit", |script| script.committed == Some(1));
-    stage.broker.tool(&[
+    harness.wait_until("the first commit", |script| script.committed == Some(1));
+    harness.broker.tool(&[
         "transactions",
         "forceTerminateTransaction",
         "--transactionalId",
         "g-c-0",
     ]);
-    enqueue_batches(&stage, &[(&["fenced"], Some(2))]);
-    stage.wait_until("it has restarted", |script| script.starts == 2);
-    assert_eq!(stage.script().started_at, Some(1));
-    enqueue_batches(&stage, &[(&["b"], Some(2))]);
-    assert_eq!(stage.broker.consume("out", 2), ["a", "b"]);
+    enqueue_batches(&harness, &[(&["fenced"], Some(2))]);
+    harness.wait_until("it has restarted", |script| script.starts == 2);
+    assert_eq!(harness.script().started_at, Some(1));
+    enqueue_batches(&harness, &[(&["b"], Some(2))]);
+    assert_eq!(harness.broker.consume("out", 2), ["a", "b"]);
 }
 
 #[test]
 fn polls_are_retried_regardless_of_the_retry_timeout() {
-    let stage = Harness::new(&[]);
-    stage
+    let harness = Harness::new(&[]);
+    harness
         .script()
         .steps
         .extend([(); 3].map(|()| Step::Fail(ConnectError::retriable("away"))));
-    enqueue_batches(&stage, &[(&["a"], Some(1))]);
-    stage.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
-    stage.wait_until("it goes on", |script| script.committed == Some(1));
-    assert_eq!(stage.script().starts, 1);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.create(json!({"errors.retry.timeout": "0", "errors.retry.delay.max.ms": "10"}));
+    harness.wait_until("it goes on", |script| script.committed == Some(1));
+    assert_eq!(harness.script().starts, 1);
 }
 
 #[test]
 fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
     for mode in [&[][..], &[("group.id", "g")]] {
-        let stage = Harness::new(
+        let harness = Harness::new(
             &[
                 &[
                     ("config.providers", "d"),
@@ -302,42 +306,42 @@ fn tasks_restart_with_their_connector_if_a_secret_has_changed() {
             .concat(),
         );
         let keep = |name: &str, text: &str| {
-            std::fs::write(stage.dir.path().join(name), text).expect("written")
+            std::fs::write(harness.dir.path().join(name), text).expect("written")
         };
-        let reference = |name: &str| format!("${{d:{}:{name}}}", stage.dir.path().display());
+        let reference = |name: &str| format!("${{d:{}:{name}}}", harness.dir.path().display());
         keep("pin", "first");
         keep("restarts", "false");
         let config =
             json!({"pin": reference("pin"), "errors.restart.enable": reference("restarts")});
-        stage.create(config.clone());
-        stage.task("RUNNING");
+        harness.create(config.clone());
+        harness.task("RUNNING");
         keep("pin", "second");
-        stage.ask("POST", "/restart", None);
-        stage.wait_until("the task has restarted", |script| script.starts == 2);
+        harness.ask("POST", "/restart", None);
+        harness.wait_until("the task has restarted", |script| script.starts == 2);
         keep("pin", "third");
-        stage.create(config.clone());
-        stage.wait_until("it has restarted again", |script| script.starts == 3);
+        harness.create(config.clone());
+        harness.wait_until("it has restarted again", |script| script.starts == 3);
 
-        stage.create(config);
-        stage
+        harness.create(config);
+        harness
             .script()
             .steps
             .push_back(Step::Fail(ConnectError::failed("down")));
         assert!(
-            stage.trace().ends_with("down"),
+            harness.trace().ends_with("down"),
             "a reference can turn restarts off"
         );
-        assert_eq!(stage.script().starts, 3);
+        assert_eq!(harness.script().starts, 3);
     }
 }
 
 #[test]
 fn transactional_offsets_stay_in_one_partition_with_any_partitioner() {
-    let stage = Harness::new(&EXACTLY_ONCE);
-    enqueue_batches(&stage, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
-    stage.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
-    stage.wait_until("the last commit", |script| script.committed == Some(3));
-    let ends = stage.broker.tool(&["get-offsets", "--topic", "offsets"]);
+    let harness = Harness::new(&EXACTLY_ONCE);
+    enqueue_batches(&harness, &[(&[], Some(1)), (&[], Some(2)), (&[], Some(3))]);
+    harness.create(json!({"producer.override.partitioner.class": "org.apache.kafka.clients.producer.RoundRobinPartitioner"}));
+    harness.wait_until("the last commit", |script| script.committed == Some(3));
+    let ends = harness.broker.tool(&["get-offsets", "--topic", "offsets"]);
     assert_eq!(
         ends.lines().filter(|line| line.ends_with(":0")).count(),
         1,

@@ -22,8 +22,8 @@ fn names(list: &Value) -> Vec<&str> {
 
 #[test]
 fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
-    let stage = Harness::start();
-    let (_console, browser) = stage.console(&[]);
+    let harness = Harness::start();
+    let (_console, browser) = harness.console(&[]);
     browser.change(
         "records/import",
         json!({"topic": "orders", "lines": "{\"value\":\"v\"}\n".repeat(9)}),
@@ -87,7 +87,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
             "--topic",
             "orders",
         ])
-        .args(["--bootstrap-server", &stage.serve.broker()]),
+        .args(["--bootstrap-server", &harness.serve.broker()]),
     );
     let share = eventually("it reads", || {
         Some(browser.post("group", &json!({"group": "shared"})).json())
@@ -197,8 +197,8 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
 #[test]
 fn the_command_of_a_change_runs_in_a_shell() {
-    let stage = Harness::start();
-    let (_console, browser) = stage.console(&["--allow-connectors"]);
+    let harness = Harness::start();
+    let (_console, browser) = harness.console(&["--allow-connectors"]);
     // Skip commands that need a password prompt or a real SQL server.
     let need_more = ["user/set", "sql/execute"];
     let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
@@ -208,7 +208,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
         request["preview"] = true.into();
         for (file, field) in [("records.jsonl", "lines"), ("schema.txt", "text")] {
             std::fs::write(
-                stage.serve.folder.path().join(file),
+                harness.serve.folder.path().join(file),
                 request[field].as_str().unwrap_or_default(),
             )
             .expect("written");
@@ -225,7 +225,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
         shell
             .args(["-O", "expand_aliases", "-c", &format!("{tools}\n{command}")])
             .env("TOOLS", names.join(" "))
-            .current_dir(&stage.serve.folder);
+            .current_dir(&harness.serve.folder);
         let output = shell
             .env("OTTLA", env!("CARGO_BIN_EXE_ottla"))
             .env("XDG_CONFIG_HOME", "/nonexistent")
@@ -238,7 +238,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
         );
     }
     assert_eq!(
-        stage
+        harness
             .serve
             .tool(&["get-offsets", "--topic", "new|doomed|orders"]),
         "new:0:0\nnew:1:0\norders:0:4\n"
@@ -439,8 +439,8 @@ fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
 
 #[test]
 fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
-    let stage = Harness::start();
-    let browser = &stage.owner;
+    let harness = Harness::start();
+    let browser = &harness.owner;
     browser.change(
         "connector/control",
         json!({"connector": "sink", "action": "stop"}),

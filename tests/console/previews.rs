@@ -148,8 +148,8 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
 
 #[test]
 fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
-    let stage = Harness::start();
-    let ((_console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
+    let harness = Harness::start();
+    let ((_console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());
     for (route, mut request) in
         authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
@@ -194,7 +194,7 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
             );
         }
     }
-    assert_eq!(stage.state(), before);
+    assert_eq!(harness.state(), before);
 }
 
 #[test]

@@ -420,8 +420,8 @@ fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
 
 #[test]
 fn dead_letters_newer_than_the_preview_are_not_replayed() {
-    let stage = Harness::start();
-    let browser = &stage.owner;
+    let harness = Harness::start();
+    let browser = &harness.owner;
     let preview = browser.ask(
         "connector/replay",
         json!({"connector": "sink", "preview": true}),

@@ -109,8 +109,8 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
 
 #[test]
 fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
-    let stage = Harness::start();
-    let ((_console, browser), before) = (stage.console(&[]), stage.state());
+    let harness = Harness::start();
+    let ((_console, browser), before) = (harness.console(&[]), harness.state());
     for (route, request) in authenticated_routes() {
         for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
             assert!(
@@ -183,7 +183,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
         );
     }
     assert_eq!(
-        (stage.state(), stage.ksql.requests()),
+        (harness.state(), harness.ksql.requests()),
         (before, String::new())
     );
 }
@@ -470,7 +470,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
 
 #[test]
 fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
-    let stage = Harness::start();
+    let harness = Harness::start();
     let home = tempfile::tempdir().expect("a folder");
     let mut profile = ottla(&[
         "profile",
@@ -478,7 +478,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
         "prod",
         "--read-only",
         "--bootstrap-server",
-        &stage.serve.broker(),
+        &harness.serve.broker(),
     ]);
     assert!(
         profile
@@ -496,16 +496,16 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
         "prod",
         "--allow-connectors",
         "--sql",
-        &stage.ksql.url,
+        &harness.ksql.url,
     ]);
     command.args([
         "--schema-registry",
-        &stage.serve.address("schema-registry"),
+        &harness.serve.address("schema-registry"),
         "--connect",
-        &stage.serve.address("connect"),
+        &harness.serve.address("connect"),
     ]);
     let by_profile = Process::start(command.env("XDG_CONFIG_HOME", home.path()));
-    let ((_by_flag, browser), before) = (stage.console(&["--read-only"]), stage.state());
+    let ((_by_flag, browser), before) = (harness.console(&["--read-only"]), harness.state());
     for browser in [browser, Browser::open(&by_profile, None)] {
         for (route, request) in authenticated_routes() {
             let reply = browser.post(route.name, &request);
@@ -538,7 +538,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
             );
         }
     }
-    assert_eq!(stage.state(), before);
+    assert_eq!(harness.state(), before);
 }
 
 #[test]
@@ -580,8 +580,8 @@ fn rule_6_cross_site_requests_are_rejected() {
 
 #[test]
 fn rule_7_record_content_is_treated_as_untrusted() {
-    let stage = Harness::start();
-    let (_console, browser) = stage.console(&["--read-only"]);
+    let harness = Harness::start();
+    let (_console, browser) = harness.console(&["--read-only"]);
     let replies = authenticated_routes()
         .map(|(route, request)| (Some(route), browser.post(route.name, &request)));
     for (route, reply) in replies.chain(
@@ -682,8 +682,8 @@ fn rule_8_everything_has_a_limit() {
 
 #[test]
 fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
-    let stage = Harness::start();
-    let ((console, browser), before) = (stage.console(&["--allow-connectors"]), stage.state());
+    let harness = Harness::start();
+    let ((console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());
     for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
         let preview = browser.ask(route.name, with_field(request.clone(), "preview", true));
@@ -710,7 +710,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             );
         }
     }
-    assert_eq!(stage.state(), before);
+    assert_eq!(harness.state(), before);
     assert!(!console.read("log").contains("principal"));
     for (route, request) in authenticated_routes() {
         let answer = if route.kind() == Kind::Change {

@@ -25,15 +25,15 @@ impl OutageLog {
     /// Notes a failed attempt. `warning` names the node and the cause.
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
         let mut all = self.0.lock();
-        let trouble = all
+        let outage = all
             .entry(format!("{host}:{port}"))
             .or_insert_with(|| Outage {
                 since: Instant::now(),
                 logged: BTreeSet::new(),
             });
-        let is_new = trouble.since.elapsed() >= MIN_LOGGED_OUTAGE
-            && trouble.logged.len() < MAX_LOGGED_CAUSES
-            && trouble.logged.insert(warning.clone());
+        let is_new = outage.since.elapsed() >= MIN_LOGGED_OUTAGE
+            && outage.logged.len() < MAX_LOGGED_CAUSES
+            && outage.logged.insert(warning.clone());
         drop(all);
         if is_new {
             tracing::warn!("{warning}; it keeps trying");
@@ -50,7 +50,7 @@ impl OutageLog {
             all.remove(&format!("{host}:{port}"))
         };
         drop(all);
-        if ended.is_some_and(|trouble| !trouble.logged.is_empty()) {
+        if ended.is_some_and(|outage| !outage.logged.is_empty()) {
             tracing::info!("the node at {host}:{port} is reachable again");
         }
     }

@@ -153,12 +153,12 @@ impl Dispatcher {
         let taker = permit_owner(&call, &caller, request.headers());
         drop(request);
         if let Handler::Stream(stream) = route.handler {
-            let turns = if call.body["from"] == "live" || route.name == "sql/query" {
+            let permits = if call.body["from"] == "live" || route.name == "sql/query" {
                 &self.live_views
             } else {
                 &self.scans
             };
-            let turn = turns.take(&taker).map_err(|problem| {
+            let permit = permits.take(&taker).map_err(|problem| {
                 problem.advise("stop one of yours or close its tab, and try again")
             })?;
             let mut response = response(
@@ -171,7 +171,7 @@ impl Dispatcher {
             let events = EventStream(continue_body(&mut response));
             self.work.start(Box::new(move || {
                 Box::pin(async move {
-                    let _turn = turn;
+                    let _permit = permit;
                     let logged_out = async { visitor.session?.changed().await.err() };
                     let revoked = async {
                         loop {
@@ -192,15 +192,15 @@ impl Dispatcher {
             }));
             return Ok(response);
         }
-        let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&taker)).await;
-        let turn = turn
+        let permit = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&taker)).await;
+        let permit = permit
             .or_else(|_| self.requests.take(&taker))
             .map_err(|problem| problem.advise("try again"))?;
         let (mut answer, answered) = oneshot::channel();
         let is_change = matches!(route.handler, Handler::Change(_));
         let make = Box::new(move || -> LocalFuture<'static, ()> {
             Box::pin(async move {
-                let _turn = turn;
+                let _permit = permit;
                 let result = tokio::select! {
                     result = run(route, &call, &caller) => result,
                     () = answer.closed(), if !is_change => return,

@@ -84,8 +84,8 @@ impl Permits {
     pub(crate) async fn wait_for(&self, taker: &PermitOwner) -> Permit {
         let mut ended = self.held.subscribe();
         loop {
-            if let Ok(turn) = self.take(taker) {
-                return turn;
+            if let Ok(permit) = self.take(taker) {
+                return permit;
             }
             let _ = ended.changed().await;
         }
@@ -107,10 +107,10 @@ mod tests {
 
     #[test]
     fn each_user_gets_the_guaranteed_permits() {
-        let turns = Permits::new(16, "scans");
+        let permits = Permits::new(16, "scans");
         let all_of = |name: &str| {
             std::iter::from_fn(|| {
-                turns
+                permits
                     .take(&PermitOwner::User("c".to_owned(), name.to_owned()))
                     .ok()
             })

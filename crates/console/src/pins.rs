@@ -60,7 +60,8 @@ async fn fetch_topic_ids(
     Ok(ids)
 }
 
-/// Adds the ids of the cluster and these topics to a preview's `pinned`.
+/// Stores the cluster's identity and the ids of `topics` in `pinned`, which a preview returns to
+/// the browser. The change is later refused if the cluster or one of these topics was replaced.
 pub(crate) async fn add(
     call: &ApiCall,
     topics: &BTreeSet<String>,

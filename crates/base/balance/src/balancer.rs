@@ -733,7 +733,7 @@ impl Balancer {
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
             let waits = |measure| PlanProblem {
-                trouble: ProblemKind::Unfixed(Reason::Skew(measure)),
+                kind: ProblemKind::Unfixed(Reason::Skew(measure)),
                 cause: Cause::Waiting,
                 partitions: None,
             };
@@ -745,7 +745,7 @@ impl Balancer {
 
         let is_among = |all: &[PlanProblem], it: &PlanProblem| {
             all.iter()
-                .any(|other| (other.trouble, other.cause) == (it.trouble, it.cause))
+                .any(|other| (other.kind, other.cause) == (it.kind, it.cause))
         };
         let mut told = std::mem::take(&mut self.problems);
         round.events.extend(
@@ -758,7 +758,7 @@ impl Balancer {
         // Keep reporting skews that were not re-evaluated in this round.
         told.retain(|it| {
             is_converged
-                && !it.trouble.is_serious()
+                && !it.kind.is_serious()
                 && it.cause != Cause::Waiting
                 && !is_among(&problems, it)
         });

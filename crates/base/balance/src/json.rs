@@ -26,9 +26,9 @@ pub fn move_to_json(one: &Move) -> Value {
 
 pub fn problem_to_json(it: &PlanProblem, advice: Option<&str>) -> Value {
     json!({
-        "kind": it.trouble.kind(),
+        "kind": it.kind.name(),
         "cause": it.cause.kind(),
-        "serious": it.trouble.is_serious(),
+        "serious": it.kind.is_serious(),
         "count": it.partitions.as_ref().map_or(0, |(count, _)| *count),
         "message": it.to_string(),
         "advice": advice,

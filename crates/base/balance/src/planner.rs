@@ -419,8 +419,8 @@ fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<P
     let named =
         |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
     all.into_iter()
-        .map(|((trouble, cause), partitions)| PlanProblem {
-            trouble,
+        .map(|((kind, cause), partitions)| PlanProblem {
+            kind,
             cause,
             partitions: partitions.map(named),
         })

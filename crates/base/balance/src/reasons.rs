@@ -303,7 +303,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Returns the machine-readable name.
-    pub fn kind(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             ProblemKind::Unfixed(reason) => reason.kind(),
             ProblemKind::Paused => "paused",
@@ -323,7 +323,7 @@ impl ProblemKind {
 /// A problem that the plan cannot fix, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanProblem {
-    pub trouble: ProblemKind,
+    pub kind: ProblemKind,
     pub cause: Cause,
     /// The number of affected partitions, and the name of the first.
     pub partitions: Option<(usize, String)>,
@@ -331,7 +331,7 @@ pub struct PlanProblem {
 
 impl fmt::Display for PlanProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.trouble {
+        match self.kind {
             ProblemKind::Unfixed(Reason::BrokerDown(id)) => {
                 write!(f, "broker {id} is down, and its replicas are not replaced")
             }

@@ -68,8 +68,8 @@ impl Job {
             let _ = self
                 .0
                 .slow_runs
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |turns| {
-                    turns.checked_sub(1)
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| {
+                    runs.checked_sub(1)
                 });
         }
         result

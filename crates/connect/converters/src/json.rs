@@ -269,7 +269,7 @@ impl Converter for JsonRecordConverter {
         _: &mut Vec<RecordHeader>,
     ) -> Result<Option<Bytes>> {
         let has_bytes = self.converter.write(data, &mut self.buffer)?;
-        self.nulls.written(topic, &data.value);
+        self.nulls.record_serialized(topic, &data.value);
         Ok(has_bytes.then(|| self.chunks.take(&mut self.buffer)))
     }
 
@@ -280,7 +280,7 @@ impl Converter for JsonRecordConverter {
         _: &[RecordHeader],
     ) -> Result<Data> {
         self.converter.read(bytes, &mut |json, value| {
-            self.nulls.read(topic, json, value);
+            self.nulls.record_deserialized(topic, json, value);
             find_lost_zero_signs(topic, json, value, &mut self.zeros);
         })
     }

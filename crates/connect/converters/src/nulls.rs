@@ -46,7 +46,7 @@ impl ReplacedNulls {
 
     fn add<'a>(&mut self, topic: &str, value: &Value, columns: impl Iterator<Item = &'a str>) {
         let Some(setting) = &self.setting else { return };
-        let of = |column| {
+        let discrepancy = |column| {
             null_discrepancy(
                 "null-replaced-by-converter",
                 &table_or_topic_name(value, topic),
@@ -55,10 +55,11 @@ impl ReplacedNulls {
                 setting,
             )
         };
-        self.found.extend(columns.map(of));
+        self.found.extend(columns.map(discrepancy));
     }
 
-    pub(crate) fn written(&mut self, topic: &str, value: &Value) {
+    /// Records the nulls of `value` that serializing it replaces.
+    pub(crate) fn record_serialized(&mut self, topic: &str, value: &Value) {
         self.add(
             topic,
             value,
@@ -67,7 +68,7 @@ impl ReplacedNulls {
     }
 
     /// Records the nulls that were replaced when `json` was converted to `value`.
-    pub(crate) fn read(&mut self, topic: &str, json: &Json<'_>, value: &Value) {
+    pub(crate) fn record_deserialized(&mut self, topic: &str, json: &Json<'_>, value: &Value) {
         let Some((given, row)) = extract_json_row(json, value).zip(extract_row(value)) else {
             return;
         };
@@ -85,8 +86,9 @@ impl ReplacedNulls {
         );
     }
 
-    /// Like `read`, for a converter that keeps no JSON tree. Most records need no second parse.
-    pub(crate) fn read_text(&mut self, topic: &str, text: &[u8], value: &Value) {
+    /// Like `record_deserialized`, for a converter that keeps no JSON tree. Most records need no
+    /// second parse.
+    pub(crate) fn record_deserialized_text(&mut self, topic: &str, text: &[u8], value: &Value) {
         let mut cells = extract_row(value)
             .into_iter()
             .flat_map(|row| row.values().iter().zip(row.schema().fields()));
@@ -98,7 +100,7 @@ impl ReplacedNulls {
                 .ok()
                 .and_then(|text| json::read(text, DIALECT).ok())
         {
-            self.read(topic, &json, value);
+            self.record_deserialized(topic, &json, value);
         }
     }
 

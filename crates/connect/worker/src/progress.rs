@@ -66,24 +66,25 @@ impl Progress {
         self.0.lock()
     }
 
-    pub fn standing(&self) -> ProgressSnapshot {
+    pub fn snapshot(&self) -> ProgressSnapshot {
         self.lock().clone()
     }
 
     /// Records a source batch. Returns its last record's timestamp, or now if it has none.
     pub(super) fn polled(&self, count: usize, origin_ms: Option<i64>) -> i64 {
-        let (now, mut standing) = (SystemClock::new().now_ms(), self.lock());
-        standing.active_records += count;
+        let now = SystemClock::new().now_ms();
+        let mut snapshot = self.lock();
+        snapshot.active_records += count;
         if let Some(origin_ms) = origin_ms {
-            standing.behind_source_ms = Some(now.saturating_sub(origin_ms).max(0));
+            snapshot.behind_source_ms = Some(now.saturating_sub(origin_ms).max(0));
         }
         origin_ms.unwrap_or(now)
     }
 
     pub(super) fn acknowledged(&self, count: usize, record_ms: Option<i64>) {
-        let mut standing = self.lock();
-        standing.active_records = standing.active_records.saturating_sub(count);
-        standing.last_record_ms = record_ms.or(standing.last_record_ms);
+        let mut snapshot = self.lock();
+        snapshot.active_records = snapshot.active_records.saturating_sub(count);
+        snapshot.last_record_ms = record_ms.or(snapshot.last_record_ms);
     }
 
     pub(super) fn committed(&self) {
@@ -95,9 +96,9 @@ impl Progress {
         &self,
         offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a i64)>,
     ) {
-        let mut standing = self.lock();
+        let mut snapshot = self.lock();
         for (partition, offset) in offsets {
-            if let Some(extent) = standing.partitions.get_mut(partition) {
+            if let Some(extent) = snapshot.partitions.get_mut(partition) {
                 extent.committed = Some(*offset);
             }
         }
@@ -105,23 +106,23 @@ impl Progress {
 
     /// Records a sink's commit, unless the offsets are unchanged, as after a restart.
     pub(super) fn sink_committed(&self, offsets: &SinkOffsets) {
-        let mut standing = self.lock();
+        let mut snapshot = self.lock();
         for (partition, offset) in offsets {
-            let before = standing
+            let before = snapshot
                 .partitions
                 .get_mut(partition)
                 .and_then(|extent| extent.committed.replace(*offset));
             if before != Some(*offset) {
-                standing.last_commit_ms = Some(SystemClock::new().now_ms());
+                snapshot.last_commit_ms = Some(SystemClock::new().now_ms());
             }
         }
     }
 
     /// Clears the figures that are valid only while the task runs.
     pub(super) fn end_run(&self) {
-        let mut standing = self.lock();
-        (standing.active_records, standing.held_partitions) = (0, 0);
-        standing.partitions.clear();
+        let mut snapshot = self.lock();
+        (snapshot.active_records, snapshot.held_partitions) = (0, 0);
+        snapshot.partitions.clear();
     }
 }
 
@@ -143,8 +144,8 @@ mod tests {
             progress.sink_committed(&SinkOffsets::from([(partition.clone(), offset)]));
             assert_eq!(
                 (
-                    progress.standing().last_commit_ms.is_some(),
-                    progress.standing().lag()
+                    progress.snapshot().last_commit_ms.is_some(),
+                    progress.snapshot().lag()
                 ),
                 (has_time, Some(lag))
             );
@@ -153,24 +154,24 @@ mod tests {
 
     #[test]
     fn a_partition_whose_end_is_unknown_has_no_lag_and_leaves_the_sum_unknown() {
-        let mut standing = ProgressSnapshot::default();
-        assert_eq!(standing.lag(), None);
+        let mut snapshot = ProgressSnapshot::default();
+        assert_eq!(snapshot.lag(), None);
         for (index, committed, end, sum) in [
             (0, 2, Some(5), Some(3)),
             (1, 9, Some(8), Some(3)),
             (2, 0, None, None),
         ] {
-            standing.partitions.insert(
+            snapshot.partitions.insert(
                 TopicPartition::new("t", index),
                 LagOffsets {
                     committed: Some(committed),
                     end,
                 },
             );
-            assert_eq!(standing.lag(), sum);
+            assert_eq!(snapshot.lag(), sum);
         }
         assert_eq!(
-            standing.lags().map(|(_, lag)| lag).collect::<Vec<_>>(),
+            snapshot.lags().map(|(_, lag)| lag).collect::<Vec<_>>(),
             [3, 0]
         );
     }

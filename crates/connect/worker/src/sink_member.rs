@@ -521,10 +521,10 @@ impl<'a> Member<'a> {
         partitions
             .iter()
             .for_each(|partition| _ = self.resets.placed.remove(partition));
-        let mut standing = self.run.reporter.counts.progress.lock();
+        let mut snapshot = self.run.reporter.counts.progress.lock();
         partitions
             .iter()
-            .for_each(|partition| _ = standing.partitions.remove(partition));
+            .for_each(|partition| _ = snapshot.partitions.remove(partition));
     }
 
     async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {

@@ -32,7 +32,7 @@ pub struct InterBrokerClient {
     connections: NodeConnections,
     options: ConnectionOptions,
     credentials: NodeCredentials,
-    troubles: OutageLog,
+    outages: OutageLog,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl InterBrokerClient {
             connections: NodeConnections::with_credentials(options.clone(), credentials.clone()),
             options,
             credentials,
-            troubles: OutageLog::default(),
+            outages: OutageLog::default(),
         })
     }
 
@@ -107,7 +107,7 @@ impl InterBrokerClient {
         if is_denied {
             self.warn_of_failure(broker, address, "it denies this node CLUSTER_ACTION");
         } else {
-            self.troubles.succeeded(address);
+            self.outages.succeeded(address);
         }
         Ok(response)
     }
@@ -124,7 +124,7 @@ impl InterBrokerClient {
     }
 
     fn warn_of_failure(&self, broker: i32, address: (&str, u16), cause: &str) {
-        self.troubles.failed(
+        self.outages.failed(
             address,
             format!("this broker cannot work with broker {broker}: {cause}"),
         );

@@ -122,6 +122,6 @@ pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> Par
         unreadable: broker
             .remote_reads
             .as_ref()
-            .and_then(|reads| reads.account.trouble(name, log.log_start_offset())),
+            .and_then(|reads| reads.account.recent_failure(name, log.log_start_offset())),
     }
 }

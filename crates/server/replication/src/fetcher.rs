@@ -356,7 +356,7 @@ struct Fetcher {
     /// The number of consecutive request-level failures.
     failures: u32,
     /// Set while fetches from the leader keep failing.
-    troubles: Option<OutageLog>,
+    outages: Option<OutageLog>,
 }
 
 impl Fetcher {
@@ -380,7 +380,7 @@ impl Fetcher {
             backlog: Backlog::default(),
             lane: None,
             failures: 0,
-            troubles: None,
+            outages: None,
         }
     }
 
@@ -575,7 +575,7 @@ impl Fetcher {
 
     /// Logs a persistent failure to fetch from the leader, and its recovery (`cause` is `None`).
     fn note(&mut self, cause: Option<&str>) {
-        if cause.is_none() && self.troubles.is_none() {
+        if cause.is_none() && self.outages.is_none() {
             return;
         }
         let (leader, image) = (self.leader, self.context.host.image());
@@ -585,12 +585,12 @@ impl Fetcher {
             .and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
         let address = endpoint.map_or(("", 0), |endpoint| (endpoint.host.as_str(), endpoint.port));
         if let Some(cause) = cause {
-            self.troubles.get_or_insert_default().failed(
+            self.outages.get_or_insert_default().failed(
                 address,
                 format!("this broker cannot copy from broker {leader}: {cause}"),
             );
-        } else if let Some(troubles) = self.troubles.take() {
-            troubles.succeeded(address);
+        } else if let Some(outages) = self.outages.take() {
+            outages.succeeded(address);
         }
     }
 

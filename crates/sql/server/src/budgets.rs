@@ -77,7 +77,7 @@ impl Budgets {
         let open_files = keys
             .number(OPEN_FILES)?
             .unwrap_or_else(|| u32::try_from(max_job_fds()).unwrap_or(u32::MAX));
-        let turns = std::thread::available_parallelism()
+        let permits = std::thread::available_parallelism()
             .map_or(1, NonZero::get)
             .max(MIN_PERMITS);
         Ok(Budgets {
@@ -85,8 +85,8 @@ impl Budgets {
             persistent_rows,
             query_bytes: keys.number(QUERY_BYTES_KEY)?.unwrap_or(usual_bytes),
             pull_timeout: keys.millis(PULL_TIMEOUT, 60_000)?,
-            pull_permits: Semaphore::new(turns),
-            off_pool_permits: Semaphore::new(turns),
+            pull_permits: Semaphore::new(permits),
+            off_pool_permits: Semaphore::new(permits),
             open_files,
             free_files: Arc::new(Semaphore::new(open_files as usize)),
             client_files: FairQuota::new(open_files as usize),

@@ -33,8 +33,8 @@ pub(crate) struct Progress {
     /// The next offset to read.
     pub(crate) offset: i64,
     /// The error from the last fetch, if it failed.
-    pub(crate) trouble: Option<String>,
-    /// Whether the reader has stopped permanently. `trouble` holds the error.
+    pub(crate) problem: Option<String>,
+    /// Whether the reader has stopped permanently. `problem` holds the error.
     pub(crate) is_broken: bool,
 }
 
@@ -195,7 +195,7 @@ impl CommandTopic {
             if self.ledger().counted != counted {
                 changed(&self.ledger());
             }
-            let (trouble, is_broken) = match read {
+            let (problem, is_broken) = match read {
                 Ok(()) if position.start() > 0 => (
                     Some(format!(
                         "The command topic {name} has lost its first statements"
@@ -217,25 +217,25 @@ impl CommandTopic {
                 ),
                 Err(broken) => (Some(format!("The command topic {name} {broken}")), true),
             };
-            match &trouble {
-                Some(trouble) if is_broken => error!(
-                    "{trouble}. Queries keep running, but this server accepts no more changes"
+            match &problem {
+                Some(problem) if is_broken => error!(
+                    "{problem}. Queries keep running, but this server accepts no more changes"
                 ),
                 // Warn on the second failure: the first is often just a leader change.
-                Some(trouble) if failures == 2 && !self.ledger().is_terminated => {
-                    warn!("{trouble}")
+                Some(problem) if failures == 2 && !self.ledger().is_terminated => {
+                    warn!("{problem}")
                 }
                 None if failures > 2 => info!("Resumed reading the command topic {name}"),
                 _ => {}
             }
-            failures = if trouble.is_some() {
+            failures = if problem.is_some() {
                 failures.saturating_add(1)
             } else {
                 0
             };
             self.progress.send_replace(Progress {
                 offset: position.offset(),
-                trouble,
+                problem,
                 is_broken,
             });
             if is_broken {
@@ -257,10 +257,10 @@ impl CommandTopic {
         .await;
         match &*self.progress.borrow() {
             Progress {
-                trouble: Some(trouble),
+                problem: Some(problem),
                 is_broken: true,
                 ..
-            } => Err(degraded_error(trouble)),
+            } => Err(degraded_error(problem)),
             Progress { offset: next, .. } if *next > offset => Ok(()),
             _ => Err(ApiError::new(
                 CATCH_UP_TIMEOUT,
@@ -376,11 +376,11 @@ impl CommandTopic {
     }
 }
 
-fn degraded_error(trouble: &str) -> ApiError {
+fn degraded_error(problem: &str) -> ApiError {
     ApiError::new(
         SERVER_ERROR,
         format!(
-            "{trouble}. The server is DEGRADED: its queries keep running, but it accepts no \
+            "{problem}. The server is DEGRADED: its queries keep running, but it accepts no \
              changes."
         ),
     )

@@ -23,7 +23,7 @@ const KSQLDB_VERSION: &str = "8.5.0";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn info(node: &Node) -> Value {
-    let status = if node.commands.progress.borrow().trouble.is_some() {
+    let status = if node.commands.progress.borrow().problem.is_some() {
         "DEGRADED"
     } else {
         "RUNNING"
@@ -49,7 +49,7 @@ pub(crate) async fn check(node: &Node) -> Value {
         timeout(PROBE_TIMEOUT, node.kafka.describe(node.commands.name())).await,
         Ok(Ok(_))
     );
-    let commands = node.commands.progress.borrow().trouble.is_none();
+    let commands = node.commands.progress.borrow().problem.is_none();
     let details = json!({ "metastore": { "isHealthy": true }, "kafka": { "isHealthy": kafka }, "commandRunner": { "isHealthy": commands } });
     json!({ "isHealthy": kafka && commands, "details": details })
 }
@@ -251,7 +251,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Push queries and PRINT statements that run.",
         node.transients.all().len() as f64,
     );
-    let is_degraded = node.commands.progress.borrow().trouble.is_some();
+    let is_degraded = node.commands.progress.borrow().problem.is_some();
     text.value(
         "ottla_sql_degraded",
         "1 while the server cannot follow its command topic.",

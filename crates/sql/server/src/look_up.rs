@@ -145,14 +145,14 @@ impl LookUp {
 }
 
 fn acquire_permit(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
-    let turns = &config.budgets.pull_permits;
+    let permits = &config.budgets.pull_permits;
     let waited = || {
         Handle::current()
-            .block_on(timeout_at(deadline.into(), turns.acquire()))
+            .block_on(timeout_at(deadline.into(), permits.acquire()))
             .ok()?
             .ok()
     };
-    turns
+    permits
         .try_acquire()
         .ok()
         .or_else(waited)

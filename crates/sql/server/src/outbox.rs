@@ -72,7 +72,7 @@ impl Outbox {
                 .budgets
                 .reserve_queued_row(&self.client, bytes)?;
             let _turn = tokio::select! {
-                Ok(turn) = Arc::clone(&self.large_row_permit).acquire_owned() => turn,
+                Ok(permit) = Arc::clone(&self.large_row_permit).acquire_owned() => permit,
                 () = self.events.closed() => return Ok(()),
             };
             event = Event::Large(Box::new(event), RowReservation { _charge, _turn });

@@ -258,8 +258,8 @@ impl MonitoredServer for Rest {
                 .find(|query| !is_at_work(&query.id))
                 .map(|query| format!("the query {} is not running", query.id))
         };
-        let trouble = self.node.commands.progress.borrow().trouble.clone();
-        trouble.or_else(idle)
+        let problem = self.node.commands.progress.borrow().problem.clone();
+        problem.or_else(idle)
     }
 
     fn report(&self, failure: Failure) {

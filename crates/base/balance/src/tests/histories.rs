@@ -108,7 +108,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
         let names = |reason| {
             plan.problems
                 .iter()
-                .any(|it| it.trouble == ProblemKind::Unfixed(reason))
+                .any(|it| it.kind == ProblemKind::Unfixed(reason))
         };
         let rejects_writes =
             |it: &Partition| (1..it.min_isr.min(it.replicas.len())).contains(&it.isr.len());

@@ -406,8 +406,5 @@ pub(super) fn abandoned_move_causes(round: &RoundOutput) -> Vec<Cause> {
 }
 
 pub(super) fn problems(plan: &Plan) -> Vec<(ProblemKind, Cause)> {
-    plan.problems
-        .iter()
-        .map(|it| (it.trouble, it.cause))
-        .collect()
+    plan.problems.iter().map(|it| (it.kind, it.cause)).collect()
 }

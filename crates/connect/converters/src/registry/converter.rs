@@ -357,7 +357,7 @@ impl Converter for RegistryConverter {
         target
             .plan
             .write(&data.value, &mut bytes, &|text| self.warn(topic, text))?;
-        self.nulls.written(topic, &data.value);
+        self.nulls.record_serialized(topic, &data.value);
         if self.schema_type == SchemaType::Protobuf {
             find_losses(
                 topic,
@@ -402,7 +402,8 @@ impl Converter for RegistryConverter {
         let read = read.map_err(|error| error.context(format_args!("schema {}", framed.id)))?;
         // Only the JSON Schema deserializer replaces nulls with defaults.
         if self.schema_type == SchemaType::Json {
-            self.nulls.read_text(topic, data, &read.value);
+            self.nulls
+                .record_deserialized_text(topic, data, &read.value);
         }
         Ok(read)
     }

@@ -118,22 +118,22 @@ const GAUGES: [(&str, &str, GaugeFn, Option<&str>); 8] = [
     ),
 ];
 
-fn last_record_age(standing: &ProgressSnapshot) -> Option<f64> {
+fn last_record_age(snapshot: &ProgressSnapshot) -> Option<f64> {
     Some(
         SystemClock::new()
             .now_ms()
-            .saturating_sub(standing.last_record_ms?)
+            .saturating_sub(snapshot.last_record_ms?)
             .max(0) as f64
             / 1000.0,
     )
 }
 
-fn last_commit(standing: &ProgressSnapshot) -> Option<f64> {
-    Some(standing.last_commit_ms? as f64 / 1000.0)
+fn last_commit(snapshot: &ProgressSnapshot) -> Option<f64> {
+    Some(snapshot.last_commit_ms? as f64 / 1000.0)
 }
 
-fn largest_lag(standing: &ProgressSnapshot) -> Option<f64> {
-    standing.lags().map(|(_, lag)| lag as f64).reduce(f64::max)
+fn largest_lag(snapshot: &ProgressSnapshot) -> Option<f64> {
+    snapshot.lags().map(|(_, lag)| lag as f64).reduce(f64::max)
 }
 
 pub(super) fn render_metrics(herder: &Herder, worker_id: &str, format: Format) -> String {
@@ -147,7 +147,7 @@ struct TaskMetrics {
     labels: Labels,
     kind: &'static str,
     counts: Arc<Counts>,
-    standing: ProgressSnapshot,
+    snapshot: ProgressSnapshot,
 }
 
 /// The samples of all workers in the process, collected first to group them by metric.
@@ -212,8 +212,8 @@ impl Samples {
                 self.task_states
                     .push((labels(&[connector, task, ("status", &state)]), 1.0));
                 let Some(counts) = own_counts else { continue };
-                let standing = counts.progress.standing();
-                let mut lags: Vec<_> = standing.lags().collect();
+                let snapshot = counts.progress.snapshot();
+                let mut lags: Vec<_> = snapshot.lags().collect();
                 lags.shared_sort_by_key(|(_, lag)| Reverse(*lag));
                 for (partition, lag) in lags.into_iter().take(MAX_PARTITIONS) {
                     let labels = labels(&[
@@ -228,7 +228,7 @@ impl Samples {
                     labels: labels(&[connector, task]),
                     kind: info.kind,
                     counts,
-                    standing,
+                    snapshot,
                 });
             }
         }
@@ -295,7 +295,7 @@ impl Samples {
             out.gauge(
                 name,
                 help,
-                of_kind(only).filter_map(|task| Some((&task.labels, reading(&task.standing)?))),
+                of_kind(only).filter_map(|task| Some((&task.labels, reading(&task.snapshot)?))),
             );
         }
         self.own_gauges.write(out);

@@ -73,10 +73,13 @@ async fn peer_progress(peers: &Peers, worker_id: &str, call: &Call<'_>) -> Optio
 fn local_progress(herder: &Herder) -> Tasks {
     let mut all = Tasks::new();
     for (id, counts) in herder.task_counts() {
-        let standing = counts.progress.standing();
+        let snapshot = counts.progress.snapshot();
         let numbers = json!({
-            "lag": standing.lag(), "milliseconds_behind_source": standing.behind_source_ms, "held_partitions": standing.held_partitions,
-            "last_record_timestamp": standing.last_record_ms, "last_commit_timestamp": standing.last_commit_ms,
+            "lag": snapshot.lag(),
+            "milliseconds_behind_source": snapshot.behind_source_ms,
+            "held_partitions": snapshot.held_partitions,
+            "last_record_timestamp": snapshot.last_record_ms,
+            "last_commit_timestamp": snapshot.last_commit_ms,
             "staleness_ms": counts.gauges.get().and_then(|gauges| gauges.staleness_ms()),
         });
         all.entry(id.connector)

@@ -44,7 +44,7 @@ pub(super) struct Reader<'a> {
     call: &'a ApiCall,
     /// `None` only during `drop`.
     topics: Option<Topics>,
-    turn: Option<QueryPermit>,
+    permit: Option<QueryPermit>,
 }
 
 impl<'a> Reader<'a> {
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         Ok(Reader {
             call,
             topics: Some(topics.map_err(|error| to_problem(&error, ""))?),
-            turn: None,
+            permit: None,
         })
     }
 
@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
     ) -> Result<()> {
         let has_end = !query.is_endless();
         if has_end {
-            self.turn = Some(self.acquire_permit(&mut answer, events).await?);
+            self.permit = Some(self.acquire_permit(&mut answer, events).await?);
         }
         let answer = RefCell::new(answer);
         let outcome = {
@@ -164,7 +164,7 @@ impl<'a> Reader<'a> {
         events: &EventStream,
     ) -> Result<QueryPermit> {
         let own = Arc::clone(&self.call.clients().queries);
-        let mut turn = pin!(async {
+        let mut permit = pin!(async {
             Ok::<QueryPermit, AcquireError>((
                 own.acquire_owned().await?,
                 QUERY_SLOTS.acquire().await?,
@@ -175,9 +175,9 @@ impl<'a> Reader<'a> {
         loop {
             tokio::select! {
                 biased;
-                turn = &mut turn => {
+                permit = &mut permit => {
                     answer.progress = None;
-                    return turn.map_err(|_| Cause::Failed.because("the console is no longer accepting queries"));
+                    return permit.map_err(|_| Cause::Failed.because("the console is no longer accepting queries"));
                 }
                 _ = ticks.tick() => {
                     answer.progress = Some("waiting for other queries to end".to_owned());
@@ -245,10 +245,10 @@ impl<'a> Reader<'a> {
 impl Drop for Reader<'_> {
     fn drop(&mut self) {
         if let Some(topics) = self.topics.take() {
-            let turn = self.turn.take();
+            let permit = self.permit.take();
             tokio::spawn(async move {
                 topics.close().await;
-                drop(turn);
+                drop(permit);
             });
         }
     }

@@ -7,7 +7,7 @@ use ottla_log::metadata::image::ScramImage;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::Collect;
 
-use super::gate::ListenerSecurity;
+use super::listener_security::ListenerSecurity;
 use crate::config::{BrokerConfig, Endpoint};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
@@ -50,10 +50,10 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
 
 /// Returns a warning if the listener offers only SCRAM and no user has a credential for it.
 pub(super) fn no_scram_users_warning(
-    gate: &ListenerSecurity,
+    security: &ListenerSecurity,
     users: &ScramImage,
 ) -> Option<String> {
-    let offered: Vec<Mechanism> = gate
+    let offered: Vec<Mechanism> = security
         .mechanisms()
         .into_iter()
         .map(Mechanism::from_name)
@@ -67,7 +67,7 @@ pub(super) fn no_scram_users_warning(
         format!(
             "nobody can log in on listener {}, because {first} has no user: add one with \
              kafka-configs on another listener, or with kafka-storage format --add-scram",
-            gate.listener
+            security.listener
         )
     })
 }
@@ -85,8 +85,8 @@ pub(super) fn restart_warnings(old: &BrokerConfig, new: &BrokerConfig) -> BTreeS
 }
 
 /// Returns a warning for each certificate that expires soon. Its text changes once a day.
-pub(super) fn expiring_certificates(gate: &ListenerSecurity, now_ms: i64) -> Vec<String> {
-    let certificates = gate.tls.iter().flat_map(|tls| tls.certificates());
+pub(super) fn expiring_certificates(security: &ListenerSecurity, now_ms: i64) -> Vec<String> {
+    let certificates = security.tls.iter().flat_map(|tls| tls.certificates());
     let warnings = certificates.filter_map(|certificate| {
         let when = match certificate
             .not_after_ms
@@ -103,12 +103,12 @@ pub(super) fn expiring_certificates(gate: &ListenerSecurity, now_ms: i64) -> Vec
         if certificate.store == "crl" {
             return Some(format!(
                 "listener {}: the revocation list of \"{}\" {when}",
-                gate.listener, certificate.subject
+                security.listener, certificate.subject
             ));
         }
         Some(format!(
             "listener {}: the certificate \"{}\" in its {} {when}",
-            gate.listener, certificate.subject, certificate.store
+            security.listener, certificate.subject, certificate.store
         ))
     });
     warnings.collect()

@@ -18,7 +18,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::{info, warn};
 
-use super::gate::check_principal_builder;
+use super::listener_security::check_principal_builder;
 use super::{Authentication, ListenerSecurity, advice};
 use crate::config::endpoint::is_wildcard;
 use crate::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
@@ -39,7 +39,7 @@ impl Authentication {
             advice::restart_warnings(&earlier, &config)
                 .iter()
                 .for_each(|warning| warn!("{warning}"));
-            if !self.gates().is_empty() || !self.outgoing.with_tls().is_empty() {
+            if !self.secured_listeners().is_empty() || !self.outgoing.with_tls().is_empty() {
                 let (this, config, now_ms) =
                     (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
                 let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms))
@@ -75,9 +75,9 @@ impl Authentication {
         });
         warnings.extend(self.save_crl_issuers(config).err().map(|error| error.0));
         warnings.extend(
-            self.gates()
+            self.secured_listeners()
                 .iter()
-                .flat_map(|gate| advice::expiring_certificates(gate, now_ms)),
+                .flat_map(|security| advice::expiring_certificates(security, now_ms)),
         );
         warnings
     }
@@ -104,20 +104,22 @@ impl Authentication {
 
     /// Visits every listener that this node uses with TLS, as a server or as a client.
     fn for_each_tls_listener(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
-        let (gates, outgoing, settings) =
-            (self.gates(), self.outgoing.with_tls(), config.settings());
-        let open = gates
+        let secured_listeners = self.secured_listeners();
+        let outgoing = self.outgoing.with_tls();
+        let settings = config.settings();
+
+        let open = secured_listeners
             .iter()
-            .filter(|gate| gate.tls.is_some())
-            .map(|gate| &gate.listener);
+            .filter(|security| security.tls.is_some())
+            .map(|security| &security.listener);
         for listener in open.chain(outgoing.keys()).collect_set() {
             let link = Link {
                 settings: settings.of_listener(listener),
                 protocol: config.security_protocol(listener),
-                incoming: gates
+                incoming: secured_listeners
                     .iter()
-                    .find(|gate| gate.listener == *listener)
-                    .and_then(|gate| gate.tls.as_ref()),
+                    .find(|security| security.listener == *listener)
+                    .and_then(|security| security.tls.as_ref()),
                 outgoing: outgoing
                     .get(listener)
                     .and_then(|credentials| credentials.tls()),
@@ -131,9 +133,9 @@ impl Authentication {
     }
 
     fn open_listener_security(&self, listener: &str) -> Option<Arc<ListenerSecurity>> {
-        self.gates()
+        self.secured_listeners()
             .into_iter()
-            .find(|gate| gate.listener == listener)
+            .find(|security| security.listener == listener)
     }
 
     /// Rejects changes to an open listener's protocol, and to a secured listener's settings other
@@ -168,23 +170,23 @@ impl Authentication {
     /// Validates SASL settings that take effect on restart, when it is too late to fix them.
     fn validate_for_restart(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
-        let check = |gate: &ListenerSecurity| -> Result<(), SettingError> {
-            let settings = new.settings().of_listener(&gate.listener);
+        let check = |security: &ListenerSecurity| -> Result<(), SettingError> {
+            let settings = new.settings().of_listener(&security.listener);
             if is_changed("principal.builder.class") {
                 check_principal_builder(&settings)?;
             }
-            if is_changed("sasl.") && gate.sasl.is_some() {
-                check_mechanisms(&settings, &gate.listener)?;
+            if is_changed("sasl.") && security.sasl.is_some() {
+                check_mechanisms(&settings, &security.listener)?;
             }
             // With other mechanisms enabled, the listener would still open but reject Kerberos
             // users.
-            if is_changed("sasl.kerberos.") && gate.mechanisms().contains(&"GSSAPI") {
-                check_gssapi(&settings, &gate.listener)?;
+            if is_changed("sasl.kerberos.") && security.mechanisms().contains(&"GSSAPI") {
+                check_gssapi(&settings, &security.listener)?;
             }
             Ok(())
         };
-        for gate in self.gates() {
-            check(&gate).map_err(|error| format!("listener {}: {error}", gate.listener))?;
+        for security in self.secured_listeners() {
+            check(&security).map_err(|error| format!("listener {}: {error}", security.listener))?;
         }
         if is_changed("sasl.") {
             self.outgoing.validate(new).map_err(|error| error.0)

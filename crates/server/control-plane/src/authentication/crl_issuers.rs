@@ -51,14 +51,18 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingEr
 
 /// Fails if a listener would open without a CRL that it had before.
 pub(super) fn check_no_crl_removed(
-    gate: &ListenerSecurity,
+    security: &ListenerSecurity,
     config: &BrokerConfig,
 ) -> Result<(), SettingError> {
-    let Some(tls) = gate.tls.as_ref().filter(|tls| crl_issuers(tls).is_some()) else {
+    let Some(tls) = security
+        .tls
+        .as_ref()
+        .filter(|tls| crl_issuers(tls).is_some())
+    else {
         return Ok(());
     };
     match read(config)?
-        .get(&gate.listener)
+        .get(&security.listener)
         .and_then(|before| find_removed_crl(tls, before))
     {
         Some(name) => Err(SettingError(format!(
@@ -73,13 +77,16 @@ pub(super) fn check_no_crl_removed(
 impl Authentication {
     /// Persists which CRLs the open listeners have.
     pub fn save_crl_issuers(&self, config: &BrokerConfig) -> Result<(), SettingError> {
-        let of_gate = |gate: &ListenerSecurity| {
-            Some((gate.listener.clone(), crl_issuers(gate.tls.as_ref()?)?))
+        let of_listener = |security: &ListenerSecurity| {
+            Some((
+                security.listener.clone(),
+                crl_issuers(security.tls.as_ref()?)?,
+            ))
         };
         let current: Vec<_> = self
-            .gates()
+            .secured_listeners()
             .iter()
-            .filter_map(|gate| of_gate(gate))
+            .filter_map(|security| of_listener(security))
             .collect();
         if current.is_empty() {
             return Ok(());

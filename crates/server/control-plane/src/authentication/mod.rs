@@ -11,7 +11,7 @@
 mod advice;
 mod changes;
 mod crl_issuers;
-mod gate;
+mod listener_security;
 mod outgoing;
 mod users;
 
@@ -21,7 +21,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-pub use self::gate::{AuthOutcome, ListenerSecurity};
+pub use self::listener_security::{AuthOutcome, ListenerSecurity};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_security::internal::UserStore;
 use ottla_security::sasl::{SaslServer, Users};
@@ -36,7 +36,7 @@ use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
 pub struct Authentication {
     pub outgoing: InterNodeCredentials,
     /// Weak references, because each listener owns its security state.
-    gates: Mutex<Vec<Weak<ListenerSecurity>>>,
+    secured_listeners: Mutex<Vec<Weak<ListenerSecurity>>>,
     stored_users: OnceLock<ScramImage>,
     reload_wanted: Notify,
 }
@@ -46,7 +46,7 @@ impl Authentication {
         let outgoing = InterNodeCredentials::new(config);
         Arc::new(Authentication {
             outgoing,
-            gates: Mutex::default(),
+            secured_listeners: Mutex::default(),
             stored_users: OnceLock::new(),
             reload_wanted: Notify::new(),
         })
@@ -61,7 +61,7 @@ impl Authentication {
     }
 
     /// Creates the security state for a listener, or returns `None` for PLAINTEXT.
-    pub async fn gate(
+    pub async fn secure_listener(
         &self,
         endpoint: &Endpoint,
         config: &BrokerConfig,
@@ -69,25 +69,29 @@ impl Authentication {
         if endpoint.security_protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
-        let gate = Arc::new(ListenerSecurity::new(endpoint, config).await?);
-        crl_issuers::check_no_crl_removed(&gate, config)?;
-        for warning in gate
+        let security = Arc::new(ListenerSecurity::new(endpoint, config).await?);
+        crl_issuers::check_no_crl_removed(&security, config)?;
+        for warning in security
             .tls
             .iter()
             .flat_map(ServerTls::warnings)
-            .chain(gate.sasl.iter().flat_map(SaslServer::warnings))
+            .chain(security.sasl.iter().flat_map(SaslServer::warnings))
         {
-            warn!("listener {}: {warning}", gate.listener);
+            warn!("listener {}: {warning}", security.listener);
         }
-        let mut gates = self.gates.lock();
-        gates.retain(|gate| gate.strong_count() > 0);
-        gates.push(Arc::downgrade(&gate));
-        Ok(Some(gate))
+        let mut secured_listeners = self.secured_listeners.lock();
+        secured_listeners.retain(|security| security.strong_count() > 0);
+        secured_listeners.push(Arc::downgrade(&security));
+        Ok(Some(security))
     }
 
     /// Returns the security state of each open secured listener.
-    pub fn gates(&self) -> Vec<Arc<ListenerSecurity>> {
-        self.gates.lock().iter().filter_map(Weak::upgrade).collect()
+    pub fn secured_listeners(&self) -> Vec<Arc<ListenerSecurity>> {
+        self.secured_listeners
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
     }
 
     pub fn users(&self, image: Arc<MetadataImage>) -> impl Users {
@@ -131,14 +135,14 @@ impl Authentication {
 
     /// Logs warnings about likely security misconfigurations after startup.
     pub fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
-        let gates = if image.features.metadata_version.is_some() {
-            self.gates()
+        let secured_listeners = if image.features.metadata_version.is_some() {
+            self.secured_listeners()
         } else {
             Vec::new()
         };
-        let without_users = gates
+        let without_users = secured_listeners
             .iter()
-            .filter_map(|gate| advice::no_scram_users_warning(gate, &image.scram));
+            .filter_map(|security| advice::no_scram_users_warning(security, &image.scram));
         without_users
             .chain(advice::unencrypted_listeners(config))
             .for_each(|warning| warn!("{warning}"));

@@ -97,8 +97,8 @@ pub fn format_move_count(moves: usize) -> String {
 
 /// Returns whether a problem needs an operator, rather than being transient or just an imbalance.
 pub fn needs_operator(it: &PlanProblem) -> bool {
-    it.trouble.is_serious()
-        && it.trouble != ProblemKind::Paused
+    it.kind.is_serious()
+        && it.kind != ProblemKind::Paused
         && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
 
@@ -249,7 +249,7 @@ impl BalancerStatus {
         } else if sight
             .unresolved
             .iter()
-            .any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting)
+            .any(|it| it.kind.is_serious() || it.cause == Cause::Waiting)
         {
             (
                 "waiting",
@@ -364,7 +364,7 @@ impl SharedBalancerStatus {
         let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
         sight.unresolved.iter().for_each(|it| {
             *unresolved
-                .entry((it.trouble.kind(), it.cause.kind()))
+                .entry((it.kind.name(), it.cause.kind()))
                 .or_default() += 1.0
         });
         let unresolved = unresolved

@@ -106,7 +106,7 @@ pub(crate) struct ControllerLink {
     /// The last connection to an active controller in another process.
     last_connection: Arc<Mutex<Option<Connection>>>,
     /// A quorum epoch, and the recent failures of requests to its leader.
-    troubles: Arc<Mutex<(i32, OutageLog)>>,
+    outages: Arc<Mutex<(i32, OutageLog)>>,
     wait_breaker: Arc<WaitCircuitBreaker>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
@@ -148,7 +148,7 @@ impl ControllerLink {
             leader,
             connections,
             last_connection: Arc::default(),
-            troubles: Arc::default(),
+            outages: Arc::default(),
             wait_breaker: Arc::default(),
             published_offset,
             time_limit: DEFAULT_REQUEST_TIMEOUT,
@@ -225,7 +225,7 @@ impl ControllerLink {
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
         }
-        let mut known = self.troubles.lock();
+        let mut known = self.outages.lock();
         if known.0 != asked.epoch {
             *known = (asked.epoch, OutageLog::default());
         }

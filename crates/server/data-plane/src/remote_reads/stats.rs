@@ -44,7 +44,7 @@ struct LastFailure {
 struct State {
     rate: Rate,
     topics: BTreeMap<String, TopicFetchCounts>,
-    troubles: BTreeMap<TopicPartition, LastFailure>,
+    last_failures: BTreeMap<TopicPartition, LastFailure>,
 }
 
 pub struct RemoteReadStats {
@@ -93,12 +93,12 @@ impl RemoteReadStats {
         fetches.requests += 1;
         fetches.bytes += bytes as u64;
         fetches.time += time;
-        if let Some(trouble) = state
-            .troubles
+        if let Some(last_failure) = state
+            .last_failures
             .get_mut(name)
-            .filter(|trouble| trouble.offset == Some(offset))
+            .filter(|last_failure| last_failure.offset == Some(offset))
         {
-            trouble.reason = None;
+            last_failure.reason = None;
         }
     }
 
@@ -124,19 +124,19 @@ impl RemoteReadStats {
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.errors += 1;
-        let trouble = state.troubles.entry(name.clone()).or_default();
-        let is_told = trouble
+        let last_failure = state.last_failures.entry(name.clone()).or_default();
+        let should_log = last_failure
             .logged_ms
             .is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS)
             && self.warning_limiter.admit(now_ms).is_some();
-        *trouble = LastFailure {
+        *last_failure = LastFailure {
             offset,
             reason: Some(reason.clone()),
             at_ms: now_ms,
-            logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms),
+            logged_ms: should_log.then_some(now_ms).or(last_failure.logged_ms),
         };
         drop(state);
-        if is_told {
+        if should_log {
             tracing::error!("{name}: {reason}; its clients keep trying");
         }
         ErrorCode::KafkaStorageError
@@ -152,14 +152,13 @@ impl RemoteReadStats {
     }
 
     /// Returns why a recent read failed, unless its records have since been read or deleted.
-    pub fn trouble(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
+    pub fn recent_failure(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
         let state = self.state.lock();
-        let trouble = state
-            .troubles
-            .get(name)
-            .filter(|trouble| self.clock.monotonic_ms() < trouble.at_ms + FAILURE_EXPIRY_MS)?;
-        trouble.reason.clone().filter(|_| {
-            trouble
+        let last_failure = state.last_failures.get(name).filter(|last_failure| {
+            self.clock.monotonic_ms() < last_failure.at_ms + FAILURE_EXPIRY_MS
+        })?;
+        last_failure.reason.clone().filter(|_| {
+            last_failure
                 .offset
                 .is_none_or(|offset| offset >= log_start_offset)
         })

@@ -102,7 +102,8 @@ pub(crate) fn requested_timeout(request: &DescribeLogDirsRequest) -> Option<Dura
 }
 
 pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &DescribeLogDirsRequest) {
-    let (Some(limit), Some(rounds)) = (requested_timeout(request), BackupLoop::from_broker(broker))
+    let (Some(limit), Some(backup_loop)) =
+        (requested_timeout(request), BackupLoop::from_broker(broker))
     else {
         return;
     };
@@ -112,7 +113,7 @@ pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &Describe
         .flatten()
         .map(|it| it.topic.clone())
         .collect();
-    let uploaded = timeout(limit, Box::pin(upload(&rounds, &topics, limit))).await;
+    let uploaded = timeout(limit, Box::pin(upload(&backup_loop, &topics, limit))).await;
     if let Err(cause) = uploaded.unwrap_or_else(|_| {
         Err(format!(
             "the upload, or an open transaction, takes longer than {limit:?}"
@@ -123,12 +124,12 @@ pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &Describe
 }
 
 async fn upload(
-    rounds: &Arc<BackupLoop>,
+    backup_loop: &Arc<BackupLoop>,
     topics: &BTreeSet<String>,
     limit: Duration,
 ) -> Result<(), String> {
     let (mut tiered, mut compacted) = (Vec::new(), Vec::new());
-    for partition in rounds.broker.replicas.partitions() {
+    for partition in backup_loop.broker.replicas.partitions() {
         if topics.contains(&partition.topic_partition().topic)
             && let Ok(log) = partition
                 .check_disk()
@@ -138,7 +139,7 @@ async fn upload(
             let key = (partition.topic_id(), partition.topic_partition().partition);
             tiered.extend(PendingUpload::from_partition(&partition, &log));
             compacted.extend(
-                rounds
+                backup_loop
                     .is_backed_up(&log)
                     .then(|| (key, log.last_stable_offset())),
             );
@@ -148,17 +149,17 @@ async fn upload(
         return Ok(());
     }
     // Give up early during an outage, when topics may be deleted to free disk space.
-    let has_outage = rounds.tiering.status().problem.is_some();
+    let has_outage = backup_loop.tiering.status().problem.is_some();
     let reached = timeout(limit / if has_outage { 15 } else { 3 }, async {
-        while rounds.tiering.owns_bucket().await.is_err() {
+        while backup_loop.tiering.owns_bucket().await.is_err() {
             sleep(RETRY_DELAY).await;
         }
     });
     reached.await.map_err(|_| "the store cannot be used")?;
     let checkpoints = async {
         while !compacted.is_empty() {
-            if rounds.backups.request_checkpoint().await {
-                let stored = rounds.backups.stored_logs();
+            if backup_loop.backups.request_checkpoint().await {
+                let stored = backup_loop.backups.stored_logs();
                 compacted.retain(|(key, end)| stored.get(key).is_none_or(|it| it.1 < *end));
             }
             if !compacted.is_empty() {
@@ -168,7 +169,7 @@ async fn upload(
     };
     // The metadata backup may lack a new topic or its latest configs.
     let (metadata, (), ()) = tokio::join!(
-        rounds.try_upload_metadata(),
+        backup_loop.try_upload_metadata(),
         wait_for_uploads(&mut tiered),
         checkpoints
     );

@@ -47,7 +47,7 @@ pub(crate) async fn clear_shutdown_record(
 }
 
 pub(crate) struct ShutdownBackup {
-    rounds: Arc<BackupLoop>,
+    backup_loop: Arc<BackupLoop>,
     /// The metadata from before controlled shutdown moved leadership away.
     before: Arc<MetadataImage>,
     time_left: Duration,
@@ -56,19 +56,19 @@ pub(crate) struct ShutdownBackup {
 impl ShutdownBackup {
     /// Runs the upload step in at most half the timeout. Returns `None` if no backup can follow.
     pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<ShutdownBackup> {
-        let rounds = BackupLoop::from_broker(broker)?;
-        let (limit, begun) = (rounds.backups.config.shutdown_timeout, Instant::now());
+        let backup_loop = BackupLoop::from_broker(broker)?;
+        let (limit, begun) = (backup_loop.backups.config.shutdown_timeout, Instant::now());
         if limit.is_zero() {
             return None;
         }
-        let owned = timeout_at(begun + limit / 2, check_owner(&rounds)).await;
+        let owned = timeout_at(begun + limit / 2, check_owner(&backup_loop)).await;
         if let Err(reason) = owned.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
             warn_of_failure(&reason);
             return None;
         }
         let mut waiting = Vec::new();
         let uploads = async {
-            waiting = rounds
+            waiting = backup_loop
                 .map_logs(|_, partition, log| early_upload(partition, log))
                 .await;
             wait_for_uploads(&mut waiting).await;
@@ -85,7 +85,7 @@ impl ShutdownBackup {
         Some(ShutdownBackup {
             before: broker.image(),
             time_left: limit.saturating_sub(begun.elapsed()),
-            rounds,
+            backup_loop,
         })
     }
 
@@ -103,19 +103,19 @@ impl ShutdownBackup {
     async fn store_all(&self) -> Result<(), String> {
         // Recheck ownership: a restored cluster may have claimed the bucket during controlled
         // shutdown.
-        let owner = marker::owner(self.rounds.tiering.storage())
+        let owner = marker::owner(self.backup_loop.tiering.storage())
             .await
             .map_err(|error| error.to_string())?;
-        if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
+        if owner.as_ref() != Some(&self.backup_loop.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
-        self.rounds.load_tails().await?;
+        self.backup_loop.load_tails().await?;
         let due = self.extend_tails().await;
         let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
-        let (now_ms, broker) = (ends?, &self.rounds.broker);
+        let (now_ms, broker) = (ends?, &self.backup_loop.broker);
         logs?;
         cluster::write_shutdown_marker(
-            &self.rounds.store,
+            &self.backup_loop.store,
             &broker.cluster_id,
             broker.node_id(),
             now_ms,
@@ -126,11 +126,12 @@ impl ShutdownBackup {
 
     /// Backs up the cluster metadata and the checkpoint, and returns the backup's timestamp.
     async fn store_metadata_and_checkpoint(&self) -> Result<i64, String> {
-        let (rounds, broker) = (&self.rounds, &self.rounds.broker);
+        let backup_loop = &self.backup_loop;
+        let broker = &backup_loop.broker;
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits
         // them.
-        let present = rounds
+        let present = backup_loop
             .map_logs(|_, partition, log| {
                 Some(ReplicaOffsets {
                     high_watermark: log.log_end_offset(),
@@ -148,8 +149,9 @@ impl ShutdownBackup {
             .filter(|partition| partition.replicas.contains(&id))
             .count()
             == present.len();
-        let checkpoint = rounds.save_checkpoint(present, rounds.backups.tails.unflushed(), now_ms);
-        let (metadata, checkpoint) = tokio::join!(rounds.try_upload_metadata(), checkpoint);
+        let checkpoint =
+            backup_loop.save_checkpoint(present, backup_loop.backups.tails.unflushed(), now_ms);
+        let (metadata, checkpoint) = tokio::join!(backup_loop.try_upload_metadata(), checkpoint);
         metadata.and(checkpoint)?;
         if !is_whole {
             return Err(
@@ -162,7 +164,7 @@ impl ShutdownBackup {
     /// Returns the leader epoch for a partition's final backup, or `None` if leadership moved.
     fn epoch_of(&self, partition: &Partition) -> Option<i32> {
         let (id, name, now) = (
-            self.rounds.broker.node_id(),
+            self.backup_loop.broker.node_id(),
             partition.topic_partition(),
             partition.registration(),
         );
@@ -178,11 +180,11 @@ impl ShutdownBackup {
     /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
     async fn extend_tails(&self) -> Vec<(Arc<Partition>, Arc<Log>)> {
         let (tails, now_ms, mut due) = (
-            &self.rounds.backups.tails,
-            self.rounds.broker.clock.now_ms(),
+            &self.backup_loop.backups.tails,
+            self.backup_loop.broker.clock.now_ms(),
             Vec::new(),
         );
-        for (partition, log) in self.rounds.map_logs(changed_log).await {
+        for (partition, log) in self.backup_loop.map_logs(changed_log).await {
             if !tails
                 .extend(
                     &log,
@@ -208,14 +210,16 @@ impl ShutdownBackup {
                 let Some(leader_epoch) = self.epoch_of(&partition) else {
                     continue;
                 };
-                let (rounds, now_ms) =
-                    (Arc::clone(&self.rounds), self.rounds.broker.clock.now_ms());
+                let (backup_loop, now_ms) = (
+                    Arc::clone(&self.backup_loop),
+                    self.backup_loop.broker.clock.now_ms(),
+                );
                 tasks.spawn(async move {
-                    let stored = rounds
+                    let stored = backup_loop
                         .backups
                         .tails
                         .back_up(
-                            &rounds.store,
+                            &backup_loop.store,
                             &log,
                             partition.topic_id(),
                             leader_epoch,
@@ -236,15 +240,16 @@ impl ShutdownBackup {
     }
 }
 
-/// Checks bucket ownership with retries, as it may need a topic whose leader is stopping too.
-async fn check_owner(rounds: &BackupLoop) -> Result<(), String> {
+/// Checks that this cluster still owns the bucket. The check may read a topic whose leader is
+/// stopping at the same time, so a failure is retried a few times.
+async fn check_owner(backup_loop: &BackupLoop) -> Result<(), String> {
     for _ in 1..OWNER_CHECK_ATTEMPTS {
-        if rounds.tiering.still_owns_bucket().await.is_ok() {
+        if backup_loop.tiering.still_owns_bucket().await.is_ok() {
             return Ok(());
         }
         sleep(POLL_INTERVAL).await;
     }
-    rounds.tiering.still_owns_bucket().await
+    backup_loop.tiering.still_owns_bucket().await
 }
 
 fn warn_of_failure(reason: &str) {
@@ -253,12 +258,12 @@ fn warn_of_failure(reason: &str) {
 
 /// Selects a compacted log for backup, unless its backup is known to be current.
 fn changed_log(
-    rounds: &BackupLoop,
+    backup_loop: &BackupLoop,
     partition: &Arc<Partition>,
     log: &Log,
 ) -> Option<(Arc<Partition>, Arc<Log>)> {
     let name = partition.topic_partition();
-    let stored = rounds
+    let stored = backup_loop
         .backups
         .stored_logs()
         .get(&(partition.topic_id(), name.partition))
@@ -268,7 +273,7 @@ fn changed_log(
             != log
                 .latest_epoch()
                 .map(|epoch| (epoch, log.last_stable_offset()));
-    let is_due = has_changed && rounds.is_backed_up(log);
+    let is_due = has_changed && backup_loop.is_backed_up(log);
     partition
         .log()
         .ok()

@@ -82,10 +82,10 @@ struct LogFingerprint {
 
 /// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let Some(rounds) = BackupLoop::from_broker(&broker) else {
+    let Some(backup_loop) = BackupLoop::from_broker(&broker) else {
         return;
     };
-    tokio::join!(rounds.metadata(), rounds.checkpoints());
+    tokio::join!(backup_loop.metadata(), backup_loop.checkpoints());
 }
 
 fn is_secret(config: &ConfigRecord) -> bool {

@@ -72,7 +72,7 @@ impl Acceptors {
                 self.role.clone(),
                 socket,
                 Arc::clone(&bound.name),
-                bound.gate.clone(),
+                bound.security.clone(),
                 Arc::clone(&self.admissions),
             ));
         }
@@ -83,14 +83,14 @@ impl Acceptors {
         endpoint: &Endpoint,
         config: &BrokerConfig,
     ) -> Result<Option<BoundListener>, StartError> {
-        let gate = self
+        let security = self
             .role
             .node()
             .authentication
-            .gate(endpoint, config)
+            .secure_listener(endpoint, config)
             .await
             .map_err(|error| StartError::Config(error.0))?;
-        endpoints::open_one(endpoint, gate, config, &self.ports)
+        endpoints::open_one(endpoint, security, config, &self.ports)
             .await?
             .map(BoundListener::listen)
             .transpose()

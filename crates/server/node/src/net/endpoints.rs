@@ -26,7 +26,7 @@ pub(crate) struct BoundListener<Socket = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
     /// `None` if the listener is PLAINTEXT.
-    pub(crate) gate: Option<Arc<ListenerSecurity>>,
+    pub(crate) security: Option<Arc<ListenerSecurity>>,
     pub(crate) sockets: Vec<Socket>,
     pub(crate) port: u16,
 }
@@ -36,14 +36,14 @@ impl BoundListener<ReservedSocket> {
         let BoundListener {
             name,
             kind,
-            gate,
+            security,
             sockets,
             port,
         } = self;
         Ok(BoundListener {
             name,
             kind,
-            gate,
+            security,
             sockets: listen(sockets)?,
             port,
         })
@@ -76,8 +76,11 @@ pub(crate) async fn open(
     let config = configs.static_config();
     let (mut bound, mut ports) = (Vec::new(), Ports::new());
     for endpoint in &config.listeners {
-        let gate = match authentication.gate(endpoint, &configs.current()).await {
-            Ok(gate) => gate,
+        let security = match authentication
+            .secure_listener(endpoint, &configs.current())
+            .await
+        {
+            Ok(security) => security,
             // Not fatal on a single combined node, whose broker calls its controller in-process.
             Err(error) if is_alone && kind(endpoint, config) == ListenerKind::Controller => {
                 warn!("listener {} stays closed: {error}", endpoint.listener);
@@ -99,7 +102,7 @@ pub(crate) async fn open(
                 )));
             }
         };
-        if let Some(opened) = open_one(endpoint, gate, config, &ports).await? {
+        if let Some(opened) = open_one(endpoint, security, config, &ports).await? {
             ports.insert(Arc::clone(&opened.name), opened.port);
             bound.push(opened);
         }
@@ -110,7 +113,7 @@ pub(crate) async fn open(
 /// Reserves the port of one listener. `others` are the ports already reserved.
 pub(crate) async fn open_one(
     endpoint: &Endpoint,
-    gate: Option<Arc<ListenerSecurity>>,
+    security: Option<Arc<ListenerSecurity>>,
     config: &BrokerConfig,
     others: &Ports,
 ) -> Result<Option<BoundListener<ReservedSocket>>, StartError> {
@@ -136,7 +139,7 @@ pub(crate) async fn open_one(
         }
         listening => listening?,
     };
-    if gate.is_some() {
+    if security.is_some() {
         info!(
             "listener {} speaks {} on port {port}",
             endpoint.listener, endpoint.security_protocol
@@ -145,7 +148,7 @@ pub(crate) async fn open_one(
     Ok(Some(BoundListener {
         name: endpoint.listener.as_str().into(),
         kind,
-        gate,
+        security,
         sockets,
         port,
     }))

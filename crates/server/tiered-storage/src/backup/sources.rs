@@ -118,7 +118,7 @@ impl OutputTopics {
 
     /// Returns a source partition's possible output topics, each with the time up to which it is
     /// complete. Returns all topics if the connector's active topics are not tracked.
-    fn of(&self, connector: &str, partition: &Value) -> Vec<(&str, i64)> {
+    fn possible_outputs(&self, connector: &str, partition: &Value) -> Vec<(&str, i64)> {
         let (mut topics, listed_ms): (Vec<&String>, i64) = match self.tracked.get(connector) {
             Some((topics, listed_ms)) if !topics.is_empty() => {
                 (topics.iter().collect(), *listed_ms)
@@ -195,7 +195,7 @@ async fn read_offsets(
                         return Ok(());
                     };
                     let until_ms = outputs
-                        .of(&connector, &partition)
+                        .possible_outputs(&connector, &partition)
                         .iter()
                         .map(|(_, until_ms)| *until_ms)
                         .min()
@@ -296,7 +296,7 @@ async fn add_offset_corrections(
         }
         let (topics, offsets) = connectors.entry(connector).or_default();
         let behind = outputs
-            .of(connector, partition)
+            .possible_outputs(connector, partition)
             .into_iter()
             .filter(|(_, until_ms)| !is_covered(versions.last_ms, *until_ms));
         topics.extend(behind.map(|(topic, _)| topic));

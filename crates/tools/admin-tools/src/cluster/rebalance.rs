@@ -187,7 +187,7 @@ async fn run_once(
     let unresolved = plan
         .problems
         .iter()
-        .filter(|it| it.trouble.is_serious())
+        .filter(|it| it.kind.is_serious())
         .count();
     if session.format() == Format::Json {
         let mut result = show::json(&plan, &cost, false);

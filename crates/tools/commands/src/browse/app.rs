@@ -178,10 +178,10 @@ impl App {
     pub(super) fn draw(&mut self, canvas: &mut Canvas, lost: Option<String>) {
         let whole = canvas.area();
         let (width, height) = (usize::from(whole.width), usize::from(whole.height));
-        let trouble = match &self.records {
-            Some(records) => records.trouble(),
-            None if self.is_on_groups => self.groups.job.trouble.as_ref(),
-            None => self.topics.job.trouble.as_ref(),
+        let problem = match &self.records {
+            Some(records) => records.problem(),
+            None if self.is_on_groups => self.groups.job.problem.as_ref(),
+            None => self.topics.job.problem.as_ref(),
         };
         let mistake = self
             .prompt
@@ -192,16 +192,16 @@ impl App {
             .as_ref()
             .filter(|message| message.tone == Tone::Bad)
             .map(|message| &message.text);
-        let troubles = [mistake.or(failure), trouble, lost.as_ref()];
-        let mut troubles: Vec<String> = troubles
+        let problems = [mistake.or(failure), problem, lost.as_ref()];
+        let mut problems: Vec<String> = problems
             .into_iter()
             .flatten()
             .flat_map(|text| wrap_words(&printable(text), width))
             .collect();
-        troubles.truncate(height / 4);
+        problems.truncate(height / 4);
         let body = Rect {
             y: 1,
-            height: height.saturating_sub(3 + troubles.len()) as u16,
+            height: height.saturating_sub(3 + problems.len()) as u16,
             ..whole
         };
         match &mut self.records {
@@ -216,7 +216,7 @@ impl App {
             .request(self.records.is_none() && self.is_on_groups);
 
         self.draw_title(canvas, line(whole, 0));
-        for (number, text) in troubles.iter().enumerate() {
+        for (number, text) in problems.iter().enumerate() {
             canvas.put_elided(
                 line(whole, usize::from(body.bottom()) + number),
                 text,

@@ -47,13 +47,13 @@ impl Context {
             },
         );
         let (cancel, cancelled) = oneshot::channel();
-        let trouble = self
+        let problem = self
             .spawn(Box::new(move || work(context, reporter)), cancelled)
             .err();
         Job {
             reports,
             _cancel: cancel,
-            trouble: trouble.map(|error| format!("cannot start a thread: {error}")),
+            problem: problem.map(|error| format!("cannot start a thread: {error}")),
         }
     }
 
@@ -84,7 +84,7 @@ pub(super) struct Job<T> {
     reports: mpsc::Receiver<Result<T, String>>,
     _cancel: oneshot::Sender<()>,
     /// The job's current error or slowness warning, cleared by its next result.
-    pub(super) trouble: Option<String>,
+    pub(super) problem: Option<String>,
 }
 
 impl<T> Job<T> {
@@ -93,12 +93,12 @@ impl<T> Job<T> {
         loop {
             match self.reports.try_recv().ok()? {
                 Ok(report) => {
-                    self.trouble = None;
+                    self.problem = None;
                     return Some(report);
                 }
                 // Keep the more specific error of an earlier attempt.
-                Err(trouble) if trouble == SLOW_MESSAGE && self.trouble.is_some() => {}
-                Err(trouble) => self.trouble = Some(trouble),
+                Err(problem) if problem == SLOW_MESSAGE && self.problem.is_some() => {}
+                Err(problem) => self.problem = Some(problem),
             }
         }
     }
@@ -115,8 +115,8 @@ impl<T> Reporter<T> {
         self.send(Ok(report));
     }
 
-    pub(super) fn report_error(&self, trouble: &str) {
-        self.send(Err(format!("{trouble}; trying again")));
+    pub(super) fn report_error(&self, problem: &str) {
+        self.send(Err(format!("{problem}; trying again")));
     }
 
     /// Reports a fatal error for this job.
@@ -125,8 +125,8 @@ impl<T> Reporter<T> {
     }
 
     /// Reports an error and sleeps for the retry delay.
-    pub(super) async fn report_and_wait(&self, trouble: String) {
-        self.report_error(&trouble);
+    pub(super) async fn report_and_wait(&self, problem: String) {
+        self.report_error(&problem);
         tokio::time::sleep(REFRESH_INTERVAL).await;
     }
 

@@ -363,15 +363,15 @@ impl Records {
         }
     }
 
-    pub(super) fn trouble(&self) -> Option<&String> {
+    pub(super) fn problem(&self) -> Option<&String> {
         let of_detail = self
             .opened()
-            .and_then(|detail| detail.job.as_ref()?.trouble.as_ref());
+            .and_then(|detail| detail.job.as_ref()?.problem.as_ref());
         self.export
             .as_ref()
-            .and_then(|export| export.job.trouble.as_ref())
+            .and_then(|export| export.job.problem.as_ref())
             .or(of_detail)
-            .or(self.window.trouble())
+            .or(self.window.problem())
     }
 
     pub(super) fn status(&self) -> String {

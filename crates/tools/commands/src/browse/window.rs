@@ -135,13 +135,13 @@ impl Window {
             .sum()
     }
 
-    pub(super) fn trouble(&self) -> Option<&String> {
+    pub(super) fn problem(&self) -> Option<&String> {
         let paging = self
             .paging
             .as_ref()
-            .and_then(|(_, job)| job.trouble.as_ref());
+            .and_then(|(_, job)| job.problem.as_ref());
         paging
-            .or(self.following.as_ref().and_then(|job| job.trouble.as_ref()))
+            .or(self.following.as_ref().and_then(|job| job.problem.as_ref()))
             .or(self.incomplete_reason.as_ref())
     }
 

@@ -37,20 +37,21 @@ const COUNTERS: [(AuthOutcome, &str, &str); 5] = [
 ];
 
 pub(super) fn write_logins(out: &mut Exposition, node: &Node) {
-    let gates = node.authentication.gates();
-    if gates.is_empty() {
+    let secured_listeners = node.authentication.secured_listeners();
+    if secured_listeners.is_empty() {
         return;
     }
     for (outcome, name, help) in COUNTERS {
         for group in super::node::SOCKET_SERVER_GROUPS {
-            let samples = gates.iter().flat_map(|gate| {
+            let samples = secured_listeners.iter().flat_map(|security| {
                 let labels = |mechanism| {
                     Labels::new([
-                        ("listener", gate.listener.as_str()),
+                        ("listener", security.listener.as_str()),
                         ("mechanism", mechanism),
                     ])
                 };
-                gate.counted(outcome)
+                security
+                    .counted(outcome)
                     .into_iter()
                     .map(move |(mechanism, count)| (labels(mechanism), count as f64))
             });
@@ -61,11 +62,13 @@ pub(super) fn write_logins(out: &mut Exposition, node: &Node) {
 
 /// Writes certificate expiry metrics. `own` is the metrics endpoint's TLS config.
 pub(super) fn write_certificate_expiry(out: &mut Exposition, node: &Node, own: Option<&ServerTls>) {
-    let (now_ms, gates, mut samples) =
-        (node.clock.now_ms(), node.authentication.gates(), Vec::new());
-    let listeners = gates
+    let now_ms = node.clock.now_ms();
+    let secured_listeners = node.authentication.secured_listeners();
+
+    let mut samples = Vec::new();
+    let listeners = secured_listeners
         .iter()
-        .map(|gate| (gate.listener.as_str(), gate.tls.as_ref()))
+        .map(|security| (security.listener.as_str(), security.tls.as_ref()))
         .chain([(METRICS_LISTENER, own)]);
     for (listener, tls) in listeners {
         for certificate in tls.into_iter().flat_map(ServerTls::certificates) {

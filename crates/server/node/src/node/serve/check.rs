@@ -399,7 +399,11 @@ async fn check_listeners(
             .iter()
             .all(|it| it.listener != endpoint.listener)
     }) {
-        if let Err(error) = parts.authentication().gate(endpoint, &current).await {
+        if let Err(error) = parts
+            .authentication()
+            .secure_listener(endpoint, &current)
+            .await
+        {
             warn!(
                 "listener {}, which kafka-configs has added, would stay closed: {error}",
                 endpoint.listener

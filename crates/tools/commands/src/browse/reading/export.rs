@@ -115,7 +115,7 @@ async fn write(
             Some((partition, offset)) => break Ranges::from([(partition, offset..offset + 1)]),
             None => match source.bounds().await {
                 Ok(bounds) => break bounds,
-                Err(trouble) => reporter.report_and_wait(trouble).await,
+                Err(problem) => reporter.report_and_wait(problem).await,
             },
         }
     };

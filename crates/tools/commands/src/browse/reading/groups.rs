@@ -52,15 +52,15 @@ pub(in crate::browse) async fn watch(
                 }
             }
         }
-        let trouble = if names.is_empty() {
+        let problem = if names.is_empty() {
             None
         } else {
             reporter
                 .await_response(describe(&context.admin, &mut tracker, &names, &reporter))
                 .await
         };
-        if let Some(trouble) = trouble.as_ref().or(unlisted.as_ref()) {
-            reporter.report_error(trouble);
+        if let Some(problem) = problem.as_ref().or(unlisted.as_ref()) {
+            reporter.report_error(problem);
         }
         pause = round
             .elapsed()
@@ -76,11 +76,11 @@ async fn describe(
     names: &[String],
     reporter: &Reporter<Report>,
 ) -> Option<String> {
-    let (mut groups, mut trouble) = (Vec::new(), None);
+    let (mut groups, mut problem) = (Vec::new(), None);
     for (name, described) in admin.describe_consumer_groups(names).await {
         match described {
             Ok(group) => groups.push(GroupStatus::from(group)),
-            Err(error) => trouble = Some(format!("group '{name}': {error}")),
+            Err(error) => problem = Some(format!("group '{name}': {error}")),
         }
     }
     if let Err(error) = load::offsets(admin, &mut groups).await {
@@ -88,5 +88,5 @@ async fn describe(
     }
     tracker.sample(admin, &mut groups).await;
     reporter.report(Report::Groups(groups));
-    trouble
+    problem
 }

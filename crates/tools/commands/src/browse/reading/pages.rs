@@ -77,7 +77,7 @@ pub(in crate::browse) async fn page(
     let (mut scan, extent) = loop {
         match start_scan(&source, &origin, direction).await {
             Ok(begun) => break begun,
-            Err(trouble) => reporter.report_and_wait(trouble).await,
+            Err(problem) => reporter.report_and_wait(problem).await,
         }
     };
     let (mut rows, mut taken, mut reported) = (Vec::new(), 0, None::<Instant>);
@@ -103,8 +103,8 @@ pub(in crate::browse) async fn page(
         if is_last {
             return;
         }
-        while let Err(trouble) = scan.read(&mut source).await {
-            reporter.report_and_wait(trouble).await;
+        while let Err(problem) = scan.read(&mut source).await {
+            reporter.report_and_wait(problem).await;
             // Refresh the offset bounds, because retention may have deleted the requested offsets.
             if let Ok(bounds) = source.bounds().await {
                 scan.confine(&bounds);
@@ -205,8 +205,8 @@ pub(in crate::browse) async fn follow(
         }
         let mut fresh = match poll_new(&mut source, &seen, &reporter).await {
             Ok(fresh) => fresh,
-            Err(trouble) => {
-                reporter.report_and_wait(trouble).await;
+            Err(problem) => {
+                reporter.report_and_wait(problem).await;
                 continue;
             }
         };
