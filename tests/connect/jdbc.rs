@@ -123,7 +123,7 @@ fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
 }
 
 #[test]
-fn a_replay_passes_a_unique_index_and_no_offset_passes_a_duplicate() {
+fn a_temporary_unique_conflict_is_tolerated_and_a_lasting_one_fails_the_task() {
     let (broker, worker, database) = start(
         "CREATE TABLE seats (id INTEGER PRIMARY KEY, n UNIQUE); INSERT INTO seats VALUES (1, 8), \
          (2, 7)",
@@ -320,7 +320,7 @@ fn a_source_fails_on_a_text_id_column() {
 }
 
 #[test]
-fn a_query_is_read_again_and_again_and_unsafe_configs_are_refused() {
+fn a_bulk_query_is_polled_repeatedly_and_unsafe_configs_are_refused() {
     let (broker, worker, _database) = start("CREATE TABLE t (n); INSERT INTO t VALUES (1), (2);");
     let keys = json!({"mode": "bulk", "query": "SELECT sum(n) AS total FROM t;", "topic.prefix": "sums", "poll.interval.ms": 50});
     worker.put("in", &config("Source", keys));

@@ -562,7 +562,7 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
 }
 
 #[test]
-fn a_tombstone_does_not_prove_that_the_value_config_works() {
+fn a_written_tombstone_does_not_let_the_offset_pass_a_rejected_value() {
     let harness = Harness::new(&[]);
     harness.script().judge = Some(reject_record_handler());
     harness.broker.produce("in", &[r#""bad""#, "null"]);

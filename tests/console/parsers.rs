@@ -25,7 +25,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_cursor_is_taken_only_if_its_offsets_ascend(places in prop::collection::btree_map(0..i32::MAX, [0..i64::MAX, 0..i64::MAX, 0..i64::MAX], 1..3)) {
+    fn a_cursor_is_accepted_only_if_its_offsets_ascend(places in prop::collection::btree_map(0..i32::MAX, [0..i64::MAX, 0..i64::MAX, 0..i64::MAX], 1..3)) {
         let parts: Vec<String> = places.iter().map(|(partition, [start, edge, end])| format!("{partition}:{start}:{edge}:{end}")).collect();
         let text = format!("id,{}", parts.join(","));
         prop_assert_eq!(round_trip_cursor(&text), places.values().all(|offsets| offsets.is_sorted()).then(|| text.clone()));
@@ -33,7 +33,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_cursor_is_refused_or_reads_back(text in "i?(,[-+]?[0-9]{0,2}(:-?[0-9]{1,20}){2,4}){0,2}") {
+    fn a_damaged_cursor_is_rejected_or_round_trips(text in "i?(,[-+]?[0-9]{0,2}(:-?[0-9]{1,20}){2,4}){0,2}") {
         if let Some(written) = round_trip_cursor(&text) {
             prop_assert!(!written.contains('-') && round_trip_cursor(&written).as_ref() == Some(&written));
         }

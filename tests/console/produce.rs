@@ -108,7 +108,7 @@ fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
 }
 
 #[test]
-fn a_key_in_two_partitions_follows_its_newest_record() {
+fn a_key_in_two_partitions_is_produced_to_the_one_with_its_newest_record() {
     let (_serve, browser) = start("t", 3);
     let line = |partition, time, value| {
         format!(

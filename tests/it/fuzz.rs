@@ -21,7 +21,7 @@ fn bytes(random: &mut Random, len: u64) -> Vec<u8> {
 }
 
 #[test]
-fn no_bytes_make_a_served_request_panic_or_allocate_much() {
+fn random_requests_decode_without_a_panic_or_a_large_allocation() {
     for api in SERVED {
         let mut random = Random::new(api.api.code() as u64);
         for version in api.min..=api.max {
@@ -41,7 +41,7 @@ fn no_bytes_make_a_served_request_panic_or_allocate_much() {
 }
 
 #[test]
-fn no_bytes_make_a_batch_panic() {
+fn random_bytes_do_not_panic_the_batch_decoder() {
     let mut random = Random::new(2);
     for _ in 0..20 * ROUNDS {
         let mut bytes = bytes(&mut random, 300);

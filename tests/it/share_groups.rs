@@ -578,7 +578,7 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
 }
 
 #[test]
-fn sessions_are_counted() {
+fn a_share_fetch_with_a_wrong_session_epoch_or_member_id_is_rejected() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     create_topic_and_group(&broker, 1);

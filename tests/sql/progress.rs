@@ -41,7 +41,7 @@ fn await_state(server: &Server, id: &str, state: &str, error: &str) {
 }
 
 #[test]
-fn a_time_far_ahead_is_counted_like_any_other() {
+fn a_record_with_a_far_future_timestamp_is_aggregated_normally() {
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(&format!(

@@ -150,7 +150,7 @@ fn leaves(path: &str, value: &Value) -> Vec<(String, String)> {
 }
 
 #[test]
-fn whatever_consume_prints_select_can_return() {
+fn every_field_that_consume_prints_can_be_selected() {
     let (place, mut random) = (TestEnv::start_with(&["schema-registry"]), Random::new(1));
     // Each topic gets several event types.
     for name in ["A", "B", "C", "D", "E", "F", "G", "H"] {

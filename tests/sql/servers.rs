@@ -101,7 +101,7 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
 }
 
 #[test]
-fn a_row_is_the_same_from_the_server_that_has_it_and_from_another() {
+fn a_forwarded_pull_query_returns_the_same_row_as_a_local_one() {
     let broker = Broker::start();
     let servers = [
         broker.server(&SHORT_SESSIONS),

@@ -443,7 +443,7 @@ fn a_small_request_cannot_cause_an_unbounded_response() {
 }
 
 #[test]
-fn a_file_gives_way_to_the_command_line_and_its_secrets_stay_hidden() {
+fn the_command_line_overrides_the_properties_file_and_secrets_are_masked() {
     let broker = Broker::start();
     let file = broker.dir.path().join("server.properties");
     let lines = "ksql.streams.bootstrap.servers=nonsense\nksql.streams.auto.offset.reset=latest\n\

@@ -46,7 +46,7 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_whose_assignment_is_lost_runs_all_the_same() {
+async fn a_task_starts_even_if_the_response_with_its_assignment_is_lost() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 2).await;
     let first = start_and_wait(kafka.streams(count_by_key)).await;

@@ -242,7 +242,7 @@ async fn a_partition_behind_the_offsets_of_another_program_counts_as_added() {
 }
 
 #[tokio::test]
-async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others() {
+async fn reset_to_latest_applies_to_a_partition_whose_task_starts_after_the_others() {
     let kafka = fixture_with_output(2).await;
     send_to_partition(&kafka, 1, "old").await;
     let app = start_and_wait(streams_from_latest(&kafka, copy)).await;

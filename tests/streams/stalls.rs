@@ -76,7 +76,7 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_that_hangs_is_a_stall_with_a_lag() {
+async fn a_hanging_commit_is_reported_as_a_stall_with_its_lag() {
     let (loses, address) = (
         Arc::new(Mutex::new(Fault::Nothing)),
         free_address().to_string(),

@@ -144,7 +144,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
 }
 
 #[tokio::test]
-async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewhere() {
+async fn a_store_is_emptied_when_its_changelog_is_deleted() {
     let kafka = Fixture::new(1).await;
     let app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.say("a").await;

@@ -193,7 +193,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
 }
 
 #[tokio::test]
-async fn records_that_a_group_without_a_topology_has_left_are_given_up_by_deleting_their_topic() {
+async fn a_classic_groups_unprocessed_records_block_startup_until_their_topic_is_deleted() {
     let kafka = Fixture::new(1).await;
     // Simulate the state left by a Java application that used the classic group protocol.
     kafka.create(REPARTITION, 1, &[]).await;

@@ -385,7 +385,7 @@ fn min_isr_is_capped_at_the_replica_count() {
 }
 
 #[test]
-fn a_refused_batch_is_answered_as_by_kafka() {
+fn rejected_batches_get_kafkas_error_codes_and_messages() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);

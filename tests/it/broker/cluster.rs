@@ -291,7 +291,7 @@ fn scram_credentials_are_kept_and_never_shown() {
 }
 
 #[test]
-fn elections_and_reassignments_of_one_node_are_not_needed_or_not_possible() {
+fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);

@@ -689,7 +689,7 @@ fn an_operator_ends_a_hanging_transaction() {
 }
 
 #[test]
-fn a_debugging_consumer_sees_no_more_than_any_other() {
+fn a_fetch_with_the_debugging_replica_id_gets_no_uncommitted_records() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);

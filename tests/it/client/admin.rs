@@ -127,7 +127,7 @@ async fn brokers_without_group_types_list_consumer_groups() {
 }
 
 #[tokio::test]
-async fn finding_the_controller_is_part_of_a_call() {
+async fn an_admin_call_refreshes_metadata_until_it_finds_a_live_controller() {
     let (bound, dead) = (FakeBrokerBuilder::new().await, closed_port().await);
     let port = bound.port();
     let mut asked = 0;

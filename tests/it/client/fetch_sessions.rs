@@ -127,7 +127,7 @@ async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
 }
 
 #[tokio::test]
-async fn later_fetches_only_say_what_changed() {
+async fn incremental_fetches_list_only_changed_partitions() {
     let broker = broker(None).await;
     let fetches = fetches(&broker).await;
     assert_eq!(fetches[0].1, 0);

@@ -850,7 +850,7 @@ async fn acks_0_waits_for_no_response() {
 }
 
 #[tokio::test]
-async fn a_broker_of_kafka_2_1_is_spoken_to_in_its_versions() {
+async fn the_producer_uses_the_api_versions_of_a_kafka_2_1_broker() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
     let bound = with_metadata(FakeBrokerBuilder::new().await, &[1])

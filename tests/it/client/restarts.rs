@@ -58,7 +58,7 @@ async fn read(consumer: &Consumer, name: &str, texts: [&str; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_outlive_whatever_a_proxy_does_while_the_broker_restarts() {
+async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
     let (proxy, _broker) =
         Proxy::with_broker(&["--override", "group.initial.rebalance.delay.ms=0"]).await;
     let admin = Admin::connect(&config(ClientKind::Admin, &proxy, &[]))

@@ -86,7 +86,7 @@ async fn start_with_records() -> Cluster {
 }
 
 #[tokio::test]
-async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_followers() {
+async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
     let cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let first =

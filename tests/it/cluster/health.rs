@@ -141,7 +141,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
 }
 
 #[tokio::test]
-async fn one_brokers_config_does_not_make_another_safe_to_stop() {
+async fn can_stop_respects_a_min_isr_that_only_one_broker_sets() {
     let mut cluster = Cluster::new_unformatted();
     let outside = free_address().to_string();
     let text = std::fs::read_to_string(&cluster.nodes[0].properties).expect("text");

@@ -177,7 +177,7 @@ fn a_dynamic_quorum_begins_with_its_initial_controllers_and_others_join() {
 }
 
 #[test]
-fn a_small_cluster_gets_as_many_replicas_as_its_settings_show_brokers() {
+fn internal_replication_factors_follow_the_broker_count_that_the_settings_imply() {
     let [first, second] = [1, 2].map(Container::with_roles);
     let voters = format!(
         "KAFKA_CONTROLLER_QUORUM_VOTERS=1@{},2@{}",
@@ -221,7 +221,7 @@ fn a_small_cluster_gets_as_many_replicas_as_its_settings_show_brokers() {
 }
 
 #[test]
-fn a_broker_with_the_address_of_a_sole_one_may_have_any_id() {
+fn a_zookeeper_config_with_any_broker_id_is_accepted_if_its_address_implies_one_broker() {
     for (advertised, is_sole) in [
         ("A://localhost:9092", true),
         ("A://kafka:29092,B://localhost:9093", true),

@@ -227,7 +227,7 @@ fn an_unsupported_security_variable_is_rejected() {
 }
 
 #[test]
-fn variables_and_files_reach_the_listener_that_they_mean() {
+fn listener_variables_and_secret_files_become_the_right_properties() {
     let container = with_listener("SASL_SSL", "SASL_SSL").with(
         "KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=required KAFKA_LISTENER_NAME_SASL_SSL_SCRAM_SHA_256_SASL_JAAS_CONFIG_FILE={dir}/jaas",
     );

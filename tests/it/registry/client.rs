@@ -90,7 +90,7 @@ async fn the_client_moves_to_the_instance_that_answers_and_stays_there() {
 }
 
 #[tokio::test]
-async fn a_read_is_repeated_and_a_deletion_is_not() {
+async fn a_failed_read_is_retried_and_a_failed_deletion_is_not() {
     let server = Mock::always(
         "500 Failed",
         json!({"error_code": 50002, "message": "timed out"}),

@@ -596,7 +596,7 @@ fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
 }
 
 #[test]
-fn the_rules_of_a_version_do_not_go_unnoticed() {
+fn show_check_and_register_report_the_rules_of_a_schema() {
     let (_broker, registry) = start();
     let user = User::new(&registry);
     let tagged = order(&["card"]).replace(r#""string""#, r#""string","confluent:tags":["PII"]"#);

@@ -43,8 +43,8 @@ fn avro(text: &str) -> Schema {
 }
 
 #[tokio::test]
-async fn each_version_reads_the_other_and_known_schemas_outlive_the_registry() -> anyhow::Result<()>
-{
+async fn schema_versions_read_each_others_records_and_cached_schemas_need_no_registry()
+-> anyhow::Result<()> {
     let (_broker, server) = start();
     let registry = RegistryClient::new(&server.url)?;
     let serializer = Serializer::avro(&registry, &avro(SCHEMA_V1))?;

@@ -46,7 +46,7 @@ async fn first_message(client: &SaslClient, seconds: i64) -> Result<String, Stri
 }
 
 #[tokio::test]
-async fn one_run_serves_all_connections_and_leaves_the_input_to_the_producer() {
+async fn a_password_command_runs_once_per_process_and_does_not_consume_stdin() {
     let node = SecuredBroker::start("");
     node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]")
         .await

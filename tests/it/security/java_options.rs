@@ -178,7 +178,7 @@ fn a_tool_applies_the_supported_options() {
 }
 
 #[tokio::test]
-async fn a_listener_without_a_truststore_takes_javas_and_not_the_systems() {
+async fn a_listener_defaults_to_the_truststore_in_java_options_and_not_to_system_cas() {
     let (first, public) = (
         SecuredBroker::start("ssl.client.auth=required\nssl.truststore.location="),
         new_authority("CN=public"),

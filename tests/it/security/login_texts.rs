@@ -35,7 +35,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in r#"([ -~\n\x00é]|<A>|\[profile |us-east-|::1|10\.0\.0\.1/|\{"Version":1,)*"#, host in "[a-c.:01é]{0,9}") {
+    fn credential_and_proxy_parsers_do_not_panic_on_any_text(text in r#"([ -~\n\x00é]|<A>|\[profile |us-east-|::1|10\.0\.0\.1/|\{"Version":1,)*"#, host in "[a-c.:01é]{0,9}") {
         prop_assert!(split_command(&text).ok().is_none_or(|words| !words[0].is_empty() && !words.concat().contains('\0')));
         let _ = (parse_aws_profiles(&text, true), AwsCredentials::from_process_output(&text), xml_text(&text, "A"), region_of_host(&text));
         let _ = (is_no_proxy_host(&text, &host, 1), is_no_proxy_host(&text, "10.0.0.1", 1));

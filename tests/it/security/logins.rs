@@ -60,7 +60,7 @@ pub(super) fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn only_the_log_tells_an_unknown_user_from_a_wrong_password() {
+async fn an_unknown_user_and_a_wrong_password_differ_only_in_the_brokers_log() {
     let node = SecuredBroker::start("");
     node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]")
         .await

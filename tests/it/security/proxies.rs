@@ -38,7 +38,7 @@ fn proxy(target: String) -> MockHttpServer {
 }
 
 #[tokio::test]
-async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_where_it_can() {
+async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
     let issuer = Issuer::start();
     let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
     // The broker's TLS listener acts as an untrusted server.
@@ -129,7 +129,7 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
 }
 
 #[test]
-fn no_proxy_names_domains_addresses_and_networks() {
+fn the_no_proxy_list_matches_domains_addresses_and_networks() {
     let list = "corp.example, .in.example,*.star.example,port.example:8443,10.0.0.0/8,192.0.2.7,[2001:db8::1],fd00::/8";
     let exempt = [
         "corp.example",

@@ -168,7 +168,7 @@ async fn the_ca_can_be_rotated_in_steps() {
 }
 
 #[tokio::test]
-async fn a_revocation_counts_while_the_node_runs_and_no_bad_file_undoes_it() {
+async fn a_revocation_applies_without_a_restart_and_an_invalid_crl_does_not_undo_it() {
     let node = SecuredBroker::start("ssl.client.auth=required");
     let [kept, left] = ["CN=kept", "CN=left"].map(|subject| {
         node.authority

@@ -97,7 +97,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
 }
 
 #[test]
-fn one_node_needs_no_other_setting() {
+fn a_single_node_uploads_without_further_settings() {
     uploads_and_stays_with_its_store("--data data");
 }
 

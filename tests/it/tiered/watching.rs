@@ -248,7 +248,7 @@ fn a_copy_counts_the_bytes_in_the_bucket_and_waits_for_a_slow_one() {
 }
 
 #[test]
-fn the_browsers_get_a_remote_partition_that_is_asked_together_with_a_local_one() {
+fn a_peek_returns_records_of_a_remote_and_a_local_partition_together() {
     let node = Node::start_with_records(2, &[("remote.fetch.max.wait.ms", "600000")]);
     node.inject_fault(
         Operation::Get,

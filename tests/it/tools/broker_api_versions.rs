@@ -4,7 +4,7 @@ use test_support::broker::Broker;
 use test_support::call::call;
 
 #[tokio::test]
-async fn each_request_has_a_line() {
+async fn each_api_is_listed_with_its_versions() {
     let broker = Broker::start();
     let line = format!(
         "kafka-broker-api-versions --bootstrap-server {}",

@@ -205,7 +205,7 @@ async fn every_argument_has_its_completion() {
 }
 
 #[tokio::test]
-async fn flags_and_operands_get_the_names_that_they_take() {
+async fn flags_and_operands_complete_to_names_of_the_right_kind() {
     let user = User::new().await;
     let setup = [
         "kafka-topics --create --topic payments --partitions 3",
@@ -384,7 +384,7 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
 /// The bash of macOS is too old for `source <(…)`.
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn tab_inserts_a_name_and_runs_nothing() {
+async fn bash_completion_inserts_a_name_without_executing_it() {
     let user = User::new().await;
     // Warm the cache, which completion falls back to if it times out on a busy machine.
     user.expect(&[
@@ -472,7 +472,7 @@ proptest! {
     }
 
     #[test]
-    fn any_line_is_split(line in r#"[ A$"'`\\(){}<>~:@\[\]&2ä\n-]{0,40}"#) {
+    fn every_command_line_splits_into_at_least_one_word(line in r#"[ A$"'`\\(){}<>~:@\[\]&2ä\n-]{0,40}"#) {
         let variables = [("A".to_owned(), line.clone())].into();
         prop_assert!(words_in_each_shell(&line, &variables).iter().all(|words| !words.is_empty()));
     }

@@ -31,7 +31,7 @@ async fn create(file: &tempfile::NamedTempFile, format: &str) -> (Option<i32>, S
 }
 
 #[tokio::test]
-async fn the_tool_creates_what_the_worker_may_not() {
+async fn the_tool_creates_the_internal_topics_when_automatic_creation_is_disabled() {
     let broker = Broker::start();
     let more = "group.id=g\nlisteners=http://localhost:0\ninternal.topics.automatic.creation.enable=false\n\
                 offset.storage.partitions=2\noffset.storage.segment.ms=12345";
@@ -71,7 +71,7 @@ async fn the_tool_creates_what_the_worker_may_not() {
 }
 
 #[tokio::test]
-async fn the_exit_code_tells_a_wrong_file_from_a_refusal() {
+async fn an_invalid_config_file_exits_with_2_and_a_broker_error_with_3() {
     let broker = Broker::start();
     let too_many = format!("{TOPICS}offset.storage.replication.factor=2");
     for (properties, expected, cause) in [

@@ -181,7 +181,7 @@ async fn what_was_read_before_a_bad_line_is_sent() {
 }
 
 #[tokio::test]
-async fn records_that_fail_are_counted_and_make_the_exit_code() {
+async fn undelivered_records_are_reported_and_fail_the_command() {
     let broker = Broker::start();
     broker
         .connect()

@@ -56,7 +56,7 @@ async fn records_are_accepted_rejected_or_released() {
 }
 
 #[tokio::test]
-async fn mistakes_are_one_line() {
+async fn usage_errors_and_unknown_topics_get_a_short_message() {
     let broker = start();
     broker.connect().create_topic("orders", 1);
     assert_eq!(

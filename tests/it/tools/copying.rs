@@ -91,7 +91,7 @@ async fn a_template_keeps_nulls_with_a_marker() {
 }
 
 #[tokio::test]
-async fn json_is_read_as_kcat_and_people_write_it() {
+async fn json_input_accepts_kcats_format_and_iso_timestamps() {
     let broker = Broker::start();
     broker
         .connect()

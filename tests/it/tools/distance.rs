@@ -102,14 +102,14 @@ async fn run_scenarios(round_trip: Duration) -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn results_do_not_depend_on_the_distance() {
+async fn results_do_not_depend_on_network_latency() {
     let near = run_scenarios(Duration::ZERO).await;
     assert!(!near.is_empty());
     assert_eq!(near, run_scenarios(ROUND_TRIP).await);
 }
 
 #[tokio::test]
-async fn short_time_limits_allow_for_the_distance() {
+async fn short_timeouts_allow_for_network_latency() {
     let (proxy, _broker) = DelayingProxy::with_broker(HOST, 2 * ROUND_TRIP, QUICK_GROUPS);
     let server = &proxy.address.to_string();
     step(server, "kafka-console-producer --topic t < a;b").await;

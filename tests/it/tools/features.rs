@@ -5,7 +5,7 @@ use test_support::broker::Broker;
 use super::session;
 
 #[tokio::test]
-async fn levels_are_shown_and_changed() {
+async fn feature_levels_are_described_and_changed() {
     let broker = Broker::start();
     let transcript = session(
         &broker,

@@ -41,7 +41,7 @@ fn write_long_ago(broker: &Broker, transactional_id: &str, partition: i32, build
 }
 
 #[tokio::test]
-async fn only_a_transaction_without_a_coordinator_hangs() {
+async fn only_a_transaction_unknown_to_its_coordinator_is_reported_as_hanging() {
     let broker = Broker::start_with(&[
         "--ephemeral",
         "--override",
@@ -158,7 +158,7 @@ async fn certificates_are_read_and_missing_rights_are_named() {
 }
 
 #[tokio::test]
-async fn a_silent_address_is_a_problem_and_mistakes_are_refused() {
+async fn an_unresponsive_broker_is_reported_and_invalid_options_are_rejected() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let to = format!("--bootstrap-server {}", silent.local_addr().expect("bound"));
     assert_has(

@@ -6,7 +6,7 @@ use test_support::call::call;
 use super::session;
 
 #[tokio::test]
-async fn a_sole_broker_leads_already() {
+async fn a_single_broker_needs_no_election() {
     let broker = Broker::start();
     assert_eq!(
         session(

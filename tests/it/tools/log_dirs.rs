@@ -20,7 +20,7 @@ async fn transcript(broker: &Broker, lines: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn json_follows_kafkas_lines_and_stands_alone_on_request() {
+async fn json_is_printed_after_kafkas_status_lines_or_alone_with_output_json() {
     let broker = Broker::start();
     let partition = "{\"partition\":\"t-0\",\"size\":0,\"offsetLag\":0,\"isFuture\":false}";
     assert_eq!(

@@ -55,7 +55,7 @@ async fn commands_answer_in_json() {
 }
 
 #[tokio::test]
-async fn commands_answer_as_kafkas() {
+async fn shell_commands_print_the_same_output_as_kafkas() {
     for (words, expected) in [
         ("ls", "image\nlocal\n"),
         (
@@ -103,7 +103,7 @@ async fn commands_are_read_from_piped_stdin() {
 }
 
 #[tokio::test]
-async fn a_broker_may_be_using_the_directory() {
+async fn the_shell_reads_the_directory_of_a_running_broker() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     let broker = Broker::start_in(&data);

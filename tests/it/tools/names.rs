@@ -233,7 +233,7 @@ fn tools_write_only_to_the_streams_of_their_session() {
 }
 
 #[tokio::test]
-async fn a_pipe_gets_the_bytes_and_a_terminal_our_own_colours() {
+async fn escape_sequences_in_records_are_raw_in_a_pipe_and_escaped_on_a_terminal() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let to = format!("--bootstrap-server {} --topic t", broker.address);

@@ -350,7 +350,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
 }
 
 #[tokio::test]
-async fn records_that_fail_are_counted_and_make_the_exit_code() {
+async fn undelivered_records_are_reported_and_fail_the_command() {
     let broker = Broker::start();
     broker
         .connect()

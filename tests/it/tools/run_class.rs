@@ -51,7 +51,7 @@ async fn every_tool_has_a_class() {
 }
 
 #[tokio::test]
-async fn what_needs_java_is_refused() {
+async fn unknown_classes_and_jvm_only_options_are_rejected() {
     for (words, expected) in [
         (
             "kafka.tools.GetOffsetShel",

@@ -41,7 +41,7 @@ fn batch(records: &[(&[u8], &[u8])]) -> Bytes {
 const ORDERS: &str = "{\"id\":1,\"amount\":50}\n{\"id\":2,\"amount\":150.10}\nhello\n[1]\n{\"id\":3,\"amount\":\"7\"}\n";
 
 #[tokio::test]
-async fn conditions_choose_records_and_tell_what_they_left_out() {
+async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", ORDERS).await;
@@ -379,7 +379,7 @@ async fn lists_of_partitions_and_ranges_of_offsets_are_read() {
 }
 
 #[tokio::test]
-async fn a_terminal_gets_records_as_people_read_them_and_a_pipe_as_they_are() {
+async fn records_are_pretty_printed_on_a_terminal_and_unchanged_in_a_pipe() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);

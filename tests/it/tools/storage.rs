@@ -67,7 +67,7 @@ async fn output_and_errors_match_apache_kafka() {
 }
 
 #[tokio::test]
-async fn a_formatted_directory_holds_what_apaches_holds() {
+async fn format_writes_the_same_files_as_apache_kafka() {
     let work = fixture_dir();
     let format =
         "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c many.properties --output json";

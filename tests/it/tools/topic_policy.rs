@@ -313,7 +313,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
 }
 
 #[tokio::test]
-async fn a_default_behind_a_reference_cannot_be_undercut() {
+async fn a_protected_topic_cannot_lower_a_retention_that_a_config_provider_sets() {
     let broker = Broker::start_command(with_provider("--ephemeral").env("KEEP", "-1"));
     run_ok(call_at(
         &broker,

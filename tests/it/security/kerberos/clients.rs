@@ -87,7 +87,7 @@ fn a_client_authenticates_with_common_config_files() {
 }
 
 #[test]
-fn javas_options_name_the_realm() {
+fn java_system_properties_configure_the_realm_and_the_kdc() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     let conf = realm.kdc.krb5_conf();

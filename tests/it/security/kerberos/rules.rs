@@ -10,7 +10,7 @@ fn short_name(namer: &ShortNamer, principal: &str) -> Result<String, String> {
 
 /// The test cases are generated and documented by tests/interop/KerberosRules.java.
 #[test]
-fn names_are_those_of_apache_kafka() {
+fn principals_map_to_the_same_short_names_as_in_apache_kafka() {
     let mut rows = include_str!("../../../golden/kerberos/rules.tsv")
         .lines()
         .map(|line| line.split('\t').collect::<Vec<_>>());
@@ -52,7 +52,7 @@ fn no_principal_can_impersonate_another_user() {
 
 proptest! {
     #[test]
-    fn any_rule_gives_a_simple_name_or_none(
+    fn no_rule_yields_an_empty_name_or_one_with_a_host_or_realm(
         format in r"(\$[0-2]|é|@|/){0,4}",
         from in r"(\.|\*|\(\.\)|é|\\|\^|\$|\|){0,4}",
         to in r"(\$[0-2]|\\|é|@){0,3}",

@@ -177,7 +177,7 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 }
 
 #[tokio::test]
-async fn a_tail_is_the_end_of_the_last_leaders_log() {
+async fn the_tail_option_prints_the_end_of_the_last_leaders_log() {
     let (log, segments) = (
         Partition::new(&format!("-{}", ".".repeat(39))),
         Vec::from_iter((0..40).map(|offset| offset..offset + 1)),

@@ -237,7 +237,7 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
 }
 
 #[test]
-fn a_share_group_goes_on_at_the_restored_end() {
+fn a_share_group_resumes_at_the_end_of_a_restored_log() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);

@@ -135,7 +135,7 @@ fn a_late_broker_takes_the_backup_that_has_replaced_the_planned_one() {
 }
 
 #[test]
-fn a_formatted_broker_that_leads_costs_no_record_of_the_bucket() {
+fn backed_up_records_survive_an_empty_broker_becoming_leader() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     tiered.tool("kafka-features downgrade --feature eligible.leader.replicas.version=0");
     tiered.fill("t", "1:2");

@@ -103,7 +103,7 @@ fn warnings(output: Output) -> Value {
 }
 
 #[test]
-fn the_printed_command_keeps_what_the_old_properties_kept() {
+fn the_start_command_that_a_restore_prints_keeps_the_old_retention() {
     let mut tiered = TieredCluster::start(
         1,
         &[

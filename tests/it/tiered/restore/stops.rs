@@ -20,7 +20,7 @@ const LONG_INTERVALS: [&str; 3] = [
 ];
 
 #[test]
-fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
+fn a_clean_shutdown_makes_a_last_backup_and_counts_the_records_not_uploaded() {
     let mut tiered = TieredCluster::start(1, &LONG_INTERVALS);
     tiered.create("slow", "1", &[]);
     tiered.create("prompt", "1", &["remote.upload.interval.ms=3600000"]);

@@ -10,7 +10,7 @@ use super::{UNLIMITED_RETENTION, commit, committed, copy, json, write};
 use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_gets_the_offsets_of_another() {
+async fn offsets_are_copied_from_one_group_to_another() {
     let (broker, dir) = (
         Broker::start_with(&[
             "--ephemeral",
