@@ -4,7 +4,13 @@
 //! the same steps on chosen partitions and brokers, as for a drain. A [`Balancer`] executes plans
 //! in rounds: it takes the time and the cluster state, and returns the requests to send.
 //!
-//! Invariant: nothing here reads a clock, a file or a socket, so a tool and a node can share it.
+//! `ottla cluster rebalance` and the active controller each run a `Balancer`. It tracks the moves
+//! in progress, and has `planner.rs` make a plan when one is due. `ottla health` runs the same
+//! planner, and warns about the moves that it proposes. `add-broker`, `drain` and
+//! `kafka-reassign-partitions` use `spread`.
+//!
+//! Invariant: nothing here reads a clock, a file or a socket, so a tool and a node can share it,
+//! and the tests can run a thousand simulated clusters.
 
 mod balancer;
 mod band;

@@ -4,6 +4,20 @@
 //! `ottla-connect-worker` runs here. `flows` starts several workers for MirrorMaker. `java` manages
 //! Apache's workers for jar connectors, and `checker` finds the connectors that need them.
 //!
+//! A worker is a client of its brokers, also when `ottla serve --with` runs it as a child process.
+//! A connector goes from its config to its records as follows:
+//! 1. `rest` receives the config, and `connect/core/config/` validates it against the keys of its
+//!    plugins.
+//! 2. `herder` stores it, in memory or through `connect/core/storage/` in a topic, and decides
+//!    which worker runs which task.
+//! 3. `connect/worker/` runs each task, and commits its offsets.
+//!
+//! For a connector in a jar, `rest/java/` forwards the request to an Apache Kafka Connect worker,
+//! which `java` starts and supervises.
+//!
+//! A connector implements the traits of `connect/api`, and does not depend on the worker. The root
+//! package's `src/connect.rs` lists the connectors of the enabled features.
+//!
 //! Invariant: this crate contacts no external system. The caller supplies the connectors.
 //! Invariant: responses mask secrets, unless the worker config disables masking.
 //!

@@ -3,6 +3,11 @@
 //! `runtime` starts and stops them, and a `supervisor` restarts each after a failure. `connector`,
 //! `source` and `sink` are the main loops. `offsets` stores source offsets, `ledger` data
 //! discrepancies, and `progress` lag. `admission`, `slots` and `threads` isolate connectors.
+//!
+//! A source task's loop polls the source, applies the transforms and converters, and produces. A
+//! sink task's loop does the opposite. Only that loop commits offsets: a source's after the brokers
+//! have acknowledged the records before them, or in their transaction, and a sink's after its
+//! `pre_commit`.
 
 mod aborts;
 mod admission;

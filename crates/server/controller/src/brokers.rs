@@ -3,9 +3,16 @@
 //! Sources: Kafka's `ClusterControlManager`, and `ReplicationControlManager.processBrokerHeartbeat`
 //! with the methods that it calls.
 //!
-//! Differs: controlled shutdown moves partitions in batches, so writes do not stall while brokers
-//! apply one huge change. The records are the same as Kafka's. The broker keeps serving each
-//! partition until it has moved, and cannot stop before then.
+//! Differs: controlled shutdown moves partitions in steps of 250, leaders first, so writes do not
+//! stall while brokers apply one huge change. Each step waits for a heartbeat that shows the
+//! previous one as applied. All remaining partitions move at once after 5 s, after a step that took
+//! 1 s (as with Apache Kafka's heartbeats), after a controller change, or when a second broker
+//! stops.
+//!
+//! This is safe because each partition gets the same metadata record as in Kafka, only later. The
+//! broker serves the partition until then, and may stop only when all active brokers have read the
+//! last step. Meanwhile the controller rejects an ISR that still includes the broker, which only
+//! delays that change.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -17,6 +17,21 @@
 //! Invariant: the modules `group`, `share` and `transaction` use no sockets, files, clocks or
 //! unseeded random numbers. The time is passed in ([`timers::Now`]), and member ids come from a
 //! seeded generator.
+//!
+//! # An offset commit, from the request to the response
+//! 1. `data-plane/handlers/offset_commit.rs` calls `data-plane/coordinators/group.rs`, which finds
+//!    the shard of the group. There is one for each partition of `__consumer_offsets`.
+//! 2. `runtime.rs` queues the operation. The shard's own task runs it, so a shard needs no locks.
+//! 3. `group/offsets.rs` checks the member and its generation, and returns the response and the
+//!    records.
+//! 4. The runtime appends the records to the partition, as any producer would. Commits that were
+//!    queued together share a batch.
+//! 5. The shard applies the records to its state, and the response is sent when the high watermark
+//!    has passed them.
+//!
+//! `data-plane/coordinators/log.rs` implements the trait for step 4. That is why the calls go from
+//! the broker to the coordinator and back, and why tests can run tens of thousands of random
+//! coordinator histories without a disk.
 
 pub mod group;
 #[doc(hidden)]

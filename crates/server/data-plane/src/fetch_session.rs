@@ -20,6 +20,38 @@
 //!
 //! Differs: with an authorizer, only the principal that created a session can continue or close it.
 //! No session is created for a request with an overlong topic name.
+//!
+//! Lock order: the map of sessions, or a partition's state and followers; then one session; then
+//! its dirty partitions.
+//!
+//! # Idle partitions
+//! An idle partition has a watch (`replication/waiters/dirty_partitions.rs`) among its waiters, and
+//! the session skips it until the watch fires. A follower's fetcher sends only the partitions whose
+//! position has changed. So code that changes what a fetch returns must wake the partition's
+//! waiters.
+//!
+//! This is how a session detects each event that reading every partition would detect:
+//!
+//! - Records, a new high watermark or a new last stable offset: the partition wakes its waiters. A
+//!   new high watermark does not wake followers, so for them a partition becomes idle only when the
+//!   high watermark has reached the log end.
+//! - A new leader, leader epoch or ISR, a deleted topic, an offline, moved or truncated log, or
+//!   DeleteRecords: the partition wakes its waiters.
+//! - A log start that retention has moved: the log records the change, and the broker wakes the
+//!   waiters within a second.
+//! - An error, a preferred read replica, a remote read, or records that a limit, a throttle or a
+//!   quota has held back: the partition does not become idle.
+//! - A follower that may join the ISR: the partition becomes idle only for a follower in the ISR,
+//!   and only while no change of the ISR is pending.
+//! - A follower that is still caught up: each request of its session counts as a fetch of the idle
+//!   partitions (`replication/leader/idle_followers.rs`), so its lag counts from the last request
+//!   before a write.
+//! - Changed ACLs, another rack or isolation level, or a new broker epoch: all partitions of the
+//!   session wake.
+//! - A change between the read and the watch: the wake-up counter differs, so the watch fires at
+//!   once.
+//! - A change that wakes no waiter: each partition is read every five to ten minutes, a few with
+//!   each request.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

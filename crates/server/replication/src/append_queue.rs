@@ -1,9 +1,9 @@
 //! Schedules client appends, so that an expensive one does not delay other requests.
 //!
 //! Appends run on request threads, of which there is one per CPU, and a batch can decompress to
-//! thousands of times its size. So the queue first decompresses a bounded amount inline, which
-//! covers a typical batch. A larger one waits for a permit, and the runtime moves other requests
-//! off the thread during its append.
+//! thousands of times its size. So the queue first decompresses up to 1 MiB inline
+//! (`log/storage/inflate.rs`), which covers a typical batch. A larger one waits for a permit, and
+//! the runtime moves other requests off the thread during its append.
 
 use std::sync::Arc;
 

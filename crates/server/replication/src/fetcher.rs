@@ -11,6 +11,23 @@
 //! Differs: a newly assigned partition is fetched immediately. The fetcher interrupts its pending
 //! fetch, or abandons it and opens a new session on another connection. Kafka waits for the pending
 //! response, up to 500 ms by default.
+//!
+//! # During a rolling restart
+//! Writes with `acks=all` wait while a fetch reads thousands of partitions, so a restart avoids
+//! such fetches. `controller/brokers.rs` describes the controller's part.
+//!
+//! - A fetcher with more than 100 partitions keeps its session when it gains a partition. Over a
+//!   second connection it sends a Fetch with the session epoch -2, and the leader responds to the
+//!   waiting request at once. This is safe because no session has that epoch: every leader rejects
+//!   it with INVALID_FETCH_SESSION_EPOCH and changes nothing. If the leader does not respond early
+//!   (Apache Kafka does not), the fetcher starts a new session after 20 ms plus 1 ms for every 100
+//!   partitions.
+//! - A stopping broker no longer replicates a partition whose ISR it has left, as in Kafka. It
+//!   cannot join again, so no write waits for it.
+//! - A fetcher adds 250 replicas that are outside the ISR to its session with each request, and
+//!   these requests do not wait. Replicas in the ISR are added at once. The high watermark does not
+//!   wait for a replica outside the ISR that has not fetched, so such a replica only joins a little
+//!   later.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard, OnceLock};

@@ -3,6 +3,8 @@
 //! A partition has at most one fsync in flight, and all appends during it share the next one.
 //! Different partitions sync concurrently, so the file system can batch its journal commits.
 //!
+//! The produce response and the high watermark wait for a sync that `flush.messages` requires.
+//!
 //! Invariant: a partition that needs an fsync is never marked idle; see [`Partition::awaits_sync`].
 //! Invariant: a hung log directory does not delay fsyncs in other directories.
 //!

@@ -10,6 +10,8 @@
 //! Invariant: a wake-up between registration and sleep is not lost ([`Notify::notify_one`] stores a
 //! permit).
 //! Invariant: dropping a [`Registration`] removes its waiter completely.
+//!
+//! Lock order: the waiters of a partition, then the dirty partitions of a fetch session.
 
 #[doc(hidden)]
 pub mod dirty_partitions;

@@ -4,6 +4,17 @@
 //!
 //! Invariant: each tiered replica has one task, and only that task changes its remote segments.
 //! Invariant: no partition, log or segment list lock is held during an object store request.
+//!
+//! Lock order: the map of tiered replicas, then the status of one replica.
+//!
+//! # A segment, from the disk to the bucket
+//! 1. A roll wakes the replica's task in `replica.rs`. `tiered-storage/list/view.rs` decides which
+//!    work is due, from the segment list and the log's leader epochs.
+//! 2. `ownership.rs` checks that the store belongs to this cluster. The crate `tiered-storage`
+//!    writes the objects through the crate `object-storage`.
+//! 3. `lists.rs` announces the segment in `__remote_log_metadata`, which every broker reads.
+//! 4. When local retention is due, each replica verifies that the objects exist in its configured
+//!    store, and deletes its local files.
 
 mod deleted_topics;
 mod internal_topics;

@@ -3,6 +3,9 @@
 //!
 //! Invariant: the segment lists mirror the topic, and are reloaded if it is truncated, recreated or
 //! repartitioned. Leaders can then repair missing entries before another broker needs them.
+//!
+//! Lock order: the remote segments of one partition of `__remote_log_metadata` come before its
+//! progress and before tiering's pending updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,9 @@
 //! The SQL server, which implements ksqlDB's REST API.
 //!
+//! A persistent query is a Streams application. A server validates the statement with `sql/engine`,
+//! and appends the command to the command topic. Every server of the service reads it there and
+//! starts the same query.
+//!
 //! | File | Job |
 //! |---|---|
 //! | `server`, `config`, `headless` | startup, shutdown and configuration |
@@ -14,7 +18,9 @@
 //! Invariant: only the reader of the command topic changes streams, tables and queries, so all
 //! servers of a service agree.
 //!
-//! Invariant: work that scales with a request's input never blocks other requests.
+//! Invariant: work that scales with a request's input never blocks other requests. The only queries
+//! that run on request threads are lookups of up to 64 keys that just select and compare columns,
+//! so `/info` and the probes stay responsive during any query.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

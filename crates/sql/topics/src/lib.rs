@@ -6,6 +6,10 @@
 //! through `decoder`. `follow` runs the `EMIT CHANGES` queries that need state. [`ServerCatalog`]
 //! decides whether a server should run a statement instead.
 //!
+//! An ad-hoc query uses no stream plan. This crate reads topics as tables, undeclared ones with the
+//! consumer's decoder (`sql/formats/declared/`). `sql/standard` checks the query's types and
+//! computes its values, and SQLite joins, groups and sorts for it in a temporary database.
+//!
 //! Invariant: nothing here changes the cluster or the registry.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.

@@ -1,5 +1,10 @@
 //! Runs a topology against brokers.
 //!
+//! The runtime is a member of a streams group. It restores the stores of its tasks and fetches
+//! their partitions, and `task.rs` carries each record through the operators. A task does no I/O,
+//! so the test driver runs the same code. The runtime then writes results, changelogs and offsets
+//! in one transaction. Only committed writes reach the task's file.
+//!
 //! | File | Job |
 //! |---|---|
 //! | `builder`, `config`, `handle`, `status` | the public configuration and status API |

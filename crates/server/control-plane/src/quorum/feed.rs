@@ -3,6 +3,11 @@
 //! Publishers create and delete logs, and a large snapshot takes seconds. Neither may block the
 //! quorum thread, or the other voters would consider an unresponsive leader dead.
 //!
+//! Each publisher gets a new image in turn. The cache that handlers read is updated last, so a
+//! client that has its response can find a new topic. Responses to other nodes, such as heartbeat
+//! responses, do not go through the feed, because a publisher can block on a hung disk. They are
+//! sent when their records are committed.
+//!
 //! Invariant: a response handed to the feed is sent after its records are published.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};

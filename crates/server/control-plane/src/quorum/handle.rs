@@ -1,4 +1,8 @@
 //! The handle for submitting requests to the controller.
+//!
+//! If another node is the active controller, `controller_link/` sends a client's request there in
+//! an Envelope. Otherwise the request goes to the quorum thread as an `Operation`, and `active.rs`
+//! passes it to `Controller::execute`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU64, Ordering};

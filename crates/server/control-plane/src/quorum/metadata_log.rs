@@ -3,6 +3,8 @@
 //!
 //! Invariant: the log always goes through crash recovery, so every batch is checked before it is
 //! used. Source: Kafka's `KafkaMetadataLog` (`KafkaRaftLog` in 4.3).
+//!
+//! Lock order: `replacement`, then the locks of the log.
 
 use std::path::Path;
 use std::sync::Arc;

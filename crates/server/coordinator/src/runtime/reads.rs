@@ -2,8 +2,9 @@
 //! `CoordinatorRuntime.scheduleReadOperation`.
 //!
 //! A shard's state includes uncommitted records, so a read normally waits about a millisecond for
-//! them to commit. If the high watermark stalls, the log is loaded up to it into a second shard,
-//! the *committed copy*, which serves the read instead.
+//! them to commit. If the high watermark does not advance for 200 ms, the log is loaded up to it
+//! into a second shard, the *committed copy*, which serves the read instead. That copy takes as
+//! much memory as the shard, and is dropped after a minute without such a read.
 //!
 //! Invariant: a read sees every write that this shard had acknowledged when the read arrived.
 //!

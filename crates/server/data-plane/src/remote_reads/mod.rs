@@ -9,6 +9,8 @@
 //!   offset. Unreadable records are never skipped.
 //! - Records count against a shared memory budget until their response is sent.
 //!
+//! Lock order: the jobs, then their statistics.
+//!
 //! Differs: a job outlives its request, and the next request gets its records. Kafka cancels the
 //! read, so a store that is slower than `remote.fetch.max.wait.ms` serves nothing.
 //!

@@ -12,9 +12,14 @@
 //!   delete_old_segments:        drops whole segments at the start
 //! ```
 //!
-//! Locks, in the order in which they are taken: `writer` (held by every change of the log),
-//! `segments` (the map, held briefly), `epochs`, `offsets` (plain numbers, held briefly). Reads
-//! take only the last three, so they run in parallel with an append.
+//! Lock order (`replication/lib.rs` has the locks that come before these):
+//! 1. `writer`, which every change of the log holds.
+//! 2. `unsynced_tail`, then `txn_indexes`. Each guards one small file.
+//! 3. `segments` (the map), then `epochs`, then `offsets` (plain numbers), all held briefly. Reads
+//!    take only these three, so they run in parallel with an append. `topic_id_is_unsynced` comes
+//!    after `epochs`, and `tier` after `offsets`.
+//! 4. A segment's `failed_sync`, held during a sync or writeback. Then its `inner`, which guards
+//!    its indexes.
 //!
 //! Invariant: log start offset <= last stable offset <= high watermark <= log end offset.
 //! Invariant: the log end offset moves after the bytes are in the file, so everything below it can

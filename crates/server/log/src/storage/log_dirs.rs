@@ -6,6 +6,9 @@
 //! clean-shutdown file). A broker does the second step in two halves, before and after it knows the
 //! cluster's metadata. A clean stop calls [`LogDirs::shutdown`] (flushes, writes producer
 //! snapshots, checkpoints and last the clean-shutdown file, and unlocks).
+//!
+//! Lock order: `creating`, then `MoveState.turn`, then `logs`, then `duplicates`, `futures` or
+//! `preferred`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -2,6 +2,23 @@
 //!
 //! Invariant: a periodic task never overlaps with itself, unless a run is stuck on an abandoned
 //! disk. Different tasks may run concurrently, all on the blocking thread pool.
+//!
+//! # Periodic work and idle partitions
+//! The broker's periodic work, here and in other modules, avoids visiting idle partitions. These
+//! are the default intervals:
+//!
+//! - Every second: create missing logs, take failed ones offline, and report directory assignments
+//!   to the controller. This visits all partitions, but only while a log is missing, offline or
+//!   being moved, and after a change of topics.
+//! - Every 5 seconds: write the high watermarks and remove padding. This visits all logs, but only
+//!   after a write.
+//! - Every 15 seconds: shrink ISRs. This visits a flag of each partition, and the partitions in
+//!   which a follower may lag.
+//! - Every 15 seconds: choose a log to compact. This visits the logs with compaction.
+//! - Every 30 seconds: apply retention to remote segments. This visits a counter of each tiered
+//!   partition, and the partitions that have changed.
+//! - Every minute: write recovery points and log starts. Every 5 minutes: apply retention. Every 10
+//!   minutes: expire producers. These visit all logs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,8 @@
-//! The fast path for stateless JSON queries: input bytes to output bytes in one step, decoding only
-//! the columns that expressions use.
+//! The fast path for a persistent query that only filters and computes, from JSON to JSON. It
+//! bypasses the operators, and turns input bytes into output bytes in one step.
+//!
+//! It decodes only the columns that expressions use, and copies the bytes of the others where
+//! encoding would produce the same bytes.
 //!
 //! Invariant: it logs nothing. A record that needs logging falls back to the operators before
 //! anything is written.

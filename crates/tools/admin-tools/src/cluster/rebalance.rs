@@ -4,6 +4,14 @@
 //! The `balance` crate plans the moves. [`collector`] collects the cluster state for it, [`rounds`]
 //! executes its actions, and [`show`] prints its plans.
 //!
+//! A round has three steps:
+//! 1. `collector` fetches the metadata, the reassignments, the directories and the offsets, and
+//!    builds a `Cluster`.
+//! 2. `balance/balancer.rs` takes that `Cluster` and the current time, and returns the moves to
+//!    cancel or start and the leaders to elect.
+//! 3. `rounds` marks and throttles the moves through `cluster/throttles.rs`, and sends the
+//!    requests.
+//!
 //! Invariant: without `--continuous`, only the displayed moves are executed. Invariant: all state
 //! is in the cluster, so rerunning the command resumes an interrupted run.
 

@@ -3,6 +3,9 @@
 //! Invariant: two threads never choose the same log; only one thread chooses at a time.
 //! Invariant: `cleaner-offset-checkpoint` never names an offset beyond what is compacted and
 //! durable.
+//!
+//! Lock order: the cleaners' `choosing` comes before the map of logs, the list of compacted logs,
+//! and the locks of each log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
