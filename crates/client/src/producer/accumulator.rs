@@ -37,6 +37,7 @@ pub(super) struct BatchConfig {
     pub(super) compression: Compression,
     pub(super) compression_level: Option<i32>,
     pub(super) ignore_keys: bool,
+    /// Whether keyless records prefer partitions with shorter queues.
     pub(super) adaptive: bool,
     /// How long a broker may be unready before keyless records avoid it. Zero disables this.
     pub(super) availability_timeout: Duration,
@@ -60,6 +61,7 @@ pub(super) enum AppendResult {
     Refused(ClientError),
 }
 
+/// The state of one partition.
 #[derive(Default)]
 struct Queue {
     batches: VecDeque<Batch>,
@@ -68,6 +70,15 @@ struct Queue {
     in_flight: usize,
     /// The uncompressed size of the last full batch, used to preallocate the next batch.
     filled_bytes: usize,
+}
+
+impl Queue {
+    /// Returns whether the last batch is still being filled.
+    fn has_open_batch(&self, batch_size: usize) -> bool {
+        self.batches
+            .back()
+            .is_some_and(|batch| !batch.is_full(batch_size))
+    }
 }
 
 struct Topic {
@@ -111,17 +122,20 @@ pub(super) struct Accumulator {
     batching: BatchConfig,
     /// A producer has few topics, for which comparing names is cheaper than hashing them.
     topics: BTreeMap<String, Topic>,
+    /// The results of the batches that are not reported yet, by batch id.
     incomplete: BTreeMap<u64, Arc<BatchResult>>,
     /// The most recently completed results, whose callbacks may still be running.
     reporting: Vec<Arc<BatchResult>>,
     next_batch_id: u64,
     random: Random,
+    /// For each broker, the index of the partition at which the next drain starts.
     drain_start: HashMap<i32, usize>,
     /// When each broker with queued data became unready.
     waiting_since: HashMap<i32, Instant>,
     /// Set if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
     pub(super) listeners: Listeners,
+    /// The number of `flush` calls in progress.
     pub(super) flushes: usize,
     pub(super) closed: bool,
     /// The fatal error that stopped the producer, if any.
@@ -140,6 +154,7 @@ pub(super) fn batch_size_upper_bound(record: &ProducerRecord<'_>) -> usize {
         .iter()
         .map(|header| field(Some(&header.key)) + field(header.value.as_deref()))
         .sum();
+
     BATCH_OVERHEAD
         + RECORD_OVERHEAD
         + field(record.key)
@@ -178,7 +193,7 @@ impl Accumulator {
     }
 
     /// Stores the metadata of a topic, which is needed to choose partitions.
-    pub(super) fn learn(&mut self, metadata: &Arc<TopicMetadata>) {
+    pub(super) fn set_topic_metadata(&mut self, metadata: &Arc<TopicMetadata>) {
         match self.topics.get_mut(&metadata.name) {
             Some(topic) => {
                 topic.metadata = Arc::clone(metadata);
@@ -200,7 +215,8 @@ impl Accumulator {
 
     pub(super) fn update_topics(&mut self, metadata: &Metadata) {
         for (name, topic) in &mut self.topics {
-            if let Some(update) = metadata.topic(name).filter(|_| topic.is_known())
+            if let Some(update) = metadata.topic(name)
+                && topic.is_known()
                 && !Arc::ptr_eq(update, &topic.metadata)
             {
                 topic.metadata = Arc::clone(update);
@@ -214,6 +230,7 @@ impl Accumulator {
         let Some(rack) = &self.batching.rack else {
             return;
         };
+
         for topic in self.topics.values_mut() {
             topic.sticky.prefer_rack(rack, &topic.metadata, metadata);
         }
@@ -226,12 +243,14 @@ impl Accumulator {
         now: Instant,
         max_idle: Duration,
     ) -> (Vec<String>, Vec<String>) {
-        let (mut in_use, mut idle) = (Vec::new(), Vec::new());
+        let mut in_use = Vec::new();
+        let mut idle = Vec::new();
         for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.is_known()) {
             let is_empty = topic
                 .queues
                 .values()
                 .all(|queue| queue.batches.is_empty() && queue.in_flight == 0);
+
             if is_empty && topic.used + max_idle <= now {
                 topic.metadata = Arc::new(TopicMetadata {
                     partitions: Vec::new(),
@@ -242,6 +261,7 @@ impl Accumulator {
                 in_use.push(name.clone());
             }
         }
+
         (in_use, idle)
     }
 
@@ -254,7 +274,7 @@ impl Accumulator {
         }
     }
 
-    pub(super) fn partitions_of(&self, topic: &str) -> Option<usize> {
+    pub(super) fn partition_count(&self, topic: &str) -> Option<usize> {
         self.topics
             .get(topic)
             .map(|topic| topic.metadata.partitions.len())
@@ -289,10 +309,13 @@ impl Accumulator {
         {
             return AppendResult::Refused(error);
         }
+
         let batch_size = self.batching.batch_size;
         let Some(topic) = self.topics.get_mut(record.topic) else {
             return AppendResult::NeedsMetadata;
         };
+
+        // Choose the partition: the record's own, else by its key, else the sticky one.
         let count = topic.metadata.partitions.len();
         let (mut partition, sticky) = match (record.partition, record.key) {
             (Some(partition), _)
@@ -311,17 +334,17 @@ impl Accumulator {
             ),
         };
         if sticky
-            && topic.queues.get(&partition).is_none_or(|queue| {
-                queue
-                    .batches
-                    .back()
-                    .is_none_or(|batch| batch.is_full(batch_size))
-            })
+            && !topic
+                .queues
+                .get(&partition)
+                .is_some_and(|queue| queue.has_open_batch(batch_size))
         {
             // The sticky partition switch was deferred until the batch filled up, so allow it now.
             topic.sticky.produced(0, batch_size, true);
             partition = topic.sticky.current(&topic.metadata, &mut self.random);
         }
+
+        // Use the partition's last batch if the record fits. Otherwise close it and start another.
         let queue = topic.queues.entry(partition).or_default();
         let timestamp = record.timestamp.unwrap_or_else(|| clock.now_ms());
         let fits = match queue.batches.back_mut() {
@@ -345,6 +368,7 @@ impl Accumulator {
                 fits
             }
         };
+
         if !fits {
             let Some(permit) = memory.take() else {
                 return AppendResult::NeedsMemory(batch_size.max(batch_size_upper_bound(record)));
@@ -359,6 +383,7 @@ impl Accumulator {
             if let Some(transactions) = &mut self.transactions {
                 transactions.add_partition(&topic_partition);
             }
+
             let listeners = self.listeners.clone();
             topic.used = Instant::now();
             let batch = Batch::new(
@@ -369,22 +394,27 @@ impl Accumulator {
                 Some(permit),
                 listeners,
             );
+
             self.incomplete.insert(batch.id, Arc::clone(&batch.result));
             self.next_batch_id += 1;
             queue.results.push(batch.id);
             queue.batches.push_back(batch);
         }
+
+        // The last batch is open at this point, so neither of these fails.
         let Some(batch) = queue.batches.back_mut() else {
             return AppendResult::NeedsMetadata;
         };
         let Some(builder) = batch.builder() else {
             return AppendResult::NeedsMetadata;
         };
+
         let before = builder.estimated_size_bytes();
         if let Err(error) = builder.append(timestamp, record.key, record.value, record.headers) {
             return AppendResult::Refused(super::to_client_error(&error));
         }
         let appended = builder.estimated_size_bytes() - before;
+
         let index = batch.record_count as u32;
         batch.record_count += 1;
         if let Some(callback) = callback.take() {
@@ -395,19 +425,22 @@ impl Accumulator {
             index,
             timestamp,
         };
+
+        // A new batch has a `linger.ms` deadline for the sender to track, and a full one is due.
         let full = batch.is_full(batch_size);
         let wake_sender = !fits || full;
         if sticky {
             topic.sticky.produced(appended, batch_size, full);
         }
+
         AppendResult::Done {
             delivery,
             wake_sender,
         }
     }
 
-    /// Returns the batches that can be sent according to `metadata`. `memory_is_short` means that
-    /// senders wait for free memory.
+    /// Returns the batches that can be sent according to `metadata`, and gives the sticky
+    /// partitioners the queue lengths. `memory_is_short` means that a `send` waits for free memory.
     pub(super) fn ready(
         &mut self,
         metadata: &Metadata,
@@ -418,26 +451,25 @@ impl Accumulator {
         let mut ready = ReadyBatches::default();
         let mut with_batches: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut sendable = BTreeSet::new();
+
         let completing = self
             .transactions
             .as_ref()
             .is_some_and(Transactions::is_completing);
-        let timeout = self.batching.availability_timeout;
-        let slow = self
-            .waiting_since
-            .iter()
-            .filter(|(_, since)| !timeout.is_zero() && **since + timeout < now);
-        let slow: BTreeSet<i32> = slow.map(|(broker, _)| *broker).collect();
-        let hurry = memory_is_short || self.closed || self.flushes > 0 || completing;
+        let skip_linger = memory_is_short || self.closed || self.flushes > 0 || completing;
+        let slow_brokers = self.slow_brokers(now);
+
         for (name, topic) in &mut self.topics {
             let known = metadata.topic(name);
             let mut loads = Vec::new();
             for (partition, queue) in &topic.queues {
-                let leader = known.and_then(|topic| topic.partition(*partition));
-                let leader = leader.and_then(|it| Some((it.leader?, it.leader_epoch)));
-                if leader.is_some_and(|(leader, _)| !slow.contains(&leader)) {
+                let leader = known
+                    .and_then(|topic| topic.partition(*partition))
+                    .and_then(|known| Some((known.leader?, known.leader_epoch)));
+                if leader.is_some_and(|(leader, _)| !slow_brokers.contains(&leader)) {
                     loads.push((*partition, queue.batches.len()));
                 }
+
                 let Some(first) = queue.batches.front() else {
                     continue;
                 };
@@ -448,14 +480,16 @@ impl Accumulator {
                 if self.batching.one_at_a_time && queue.in_flight > 0 {
                     continue;
                 }
+
                 with_batches
                     .entry(leader)
                     .or_default()
                     .push(TopicPartition::new(name.clone(), *partition));
+
                 let full = queue.batches.len() > 1 || first.is_full(self.batching.batch_size);
                 let due = match backoff_deadline(first, epoch, backoff) {
                     Some(until) => until,
-                    None if full || hurry => now,
+                    None if full || skip_linger => now,
                     None => first.last_attempt + self.batching.linger,
                 };
                 if due <= now {
@@ -464,12 +498,16 @@ impl Accumulator {
                     ready.next = Some(ready.next.map_or(due, |next| next.min(due)));
                 }
             }
+
+            // The queue lengths are only used once every partition has a queue.
             let adaptive =
                 self.batching.adaptive && topic.queues.len() >= topic.metadata.partitions.len();
             topic
                 .sticky
                 .set_load(adaptive.then_some(&loads), topic.queues.len());
         }
+
+        // If one batch is due, the request also takes the broker's batches that still linger.
         ready.brokers = with_batches
             .into_iter()
             .filter(|(leader, _)| sendable.contains(leader))
@@ -477,12 +515,22 @@ impl Accumulator {
         ready
     }
 
+    /// Returns the brokers that have been unready for `partitioner.availability.timeout.ms`.
+    fn slow_brokers(&self, now: Instant) -> BTreeSet<i32> {
+        let timeout = self.batching.availability_timeout;
+        self.waiting_since
+            .iter()
+            .filter(|(_, since)| !timeout.is_zero() && **since + timeout < now)
+            .map(|(broker, _)| *broker)
+            .collect()
+    }
+
     /// Drains one batch per partition of a broker, round-robin, up to a total size.
     pub(super) fn drain(
         &mut self,
         broker: i32,
         partitions: &[TopicPartition],
-        terms: &DrainParams<'_>,
+        params: &DrainParams<'_>,
     ) -> Vec<Batch> {
         let DrainParams {
             metadata,
@@ -490,7 +538,8 @@ impl Accumulator {
             now,
             producer,
             backoff,
-        } = *terms;
+        } = *params;
+
         let mut drained = Vec::new();
         let mut size = 0;
         let start = self.drain_start.get(&broker).copied().unwrap_or(0) % partitions.len().max(1);
@@ -499,7 +548,8 @@ impl Accumulator {
             let topic_partition = &partitions[at];
             let epoch = metadata
                 .partition(topic_partition)
-                .and_then(|it| it.leader_epoch);
+                .and_then(|known| known.leader_epoch);
+
             let Some(topic) = self.topics.get_mut(&topic_partition.topic) else {
                 continue;
             };
@@ -509,6 +559,7 @@ impl Accumulator {
             let Some(first) = queue.batches.front() else {
                 continue;
             };
+
             if backoff_deadline(first, epoch, backoff).is_some_and(|until| until > now) {
                 continue;
             }
@@ -519,10 +570,13 @@ impl Accumulator {
             {
                 continue;
             }
+
+            // When the request is full, the next one starts with this partition.
             if size + first.estimated_size() > max_size && !drained.is_empty() {
                 self.drain_start.insert(broker, at);
                 break;
             }
+
             if self.batching.idempotent {
                 let Some(producer) = producer else { continue };
                 if let Some(topic) = metadata.topic(&topic_partition.topic) {
@@ -536,29 +590,34 @@ impl Accumulator {
                     continue;
                 }
             }
+
             let Some(mut batch) = queue.batches.pop_front() else {
                 continue;
             };
             if let Some(producer) = producer.filter(|_| self.batching.idempotent) {
-                let stamp = queue.sequences.send_again(batch.id);
-                let stamp = stamp.unwrap_or_else(|| {
-                    queue
-                        .sequences
-                        .assign(batch.id, batch.record_count, producer)
-                });
+                // A retried batch already has a sequence.
+                let sequences = &mut queue.sequences;
+                let stamp = sequences
+                    .send_again(batch.id)
+                    .unwrap_or_else(|| sequences.assign(batch.id, batch.record_count, producer));
                 if let Err(error) = batch.stamp(stamp) {
-                    tracing::error!(%error, "failed to write the producer id and sequence into a \
-                                             batch");
+                    tracing::error!(
+                        %error,
+                        "failed to write the producer id and sequence into a batch"
+                    );
                 }
             }
+
             queue.in_flight += 1;
             batch.close();
             batch.last_attempt = now;
             batch.attempted_epoch = epoch;
+
             size += batch.estimated_size();
             drained.push(batch);
             self.drain_start.insert(broker, at + 1);
         }
+
         drained
     }
 
@@ -605,6 +664,7 @@ impl Accumulator {
         let Some(queue) = self.queue(&batch.topic_partition.clone()) else {
             return;
         };
+
         let rank = |batch: &Batch| (queue.sequences.rank(batch.id), batch.order);
         let place = queue
             .batches
@@ -625,6 +685,7 @@ impl Accumulator {
             self.incomplete.insert(part.id, Arc::clone(&part.result));
         }
         self.incomplete.remove(&whole);
+
         if let Some(queue) = self.queue(topic_partition) {
             let counts: Vec<(u64, i32)> = parts
                 .iter()
@@ -633,6 +694,7 @@ impl Accumulator {
             queue.sequences.split(whole, &counts);
             queue.results.split(whole, parts.iter().map(|part| part.id));
         }
+
         // In reverse, because a batch without a sequence goes before those of equal `order`.
         for part in parts.into_iter().rev() {
             self.requeue(part);
@@ -667,21 +729,23 @@ impl Accumulator {
         expired
     }
 
-    pub(super) fn take_all(&mut self) -> Vec<Batch> {
-        let queues = self
-            .topics
-            .values_mut()
-            .flat_map(|topic| topic.queues.values_mut());
-        queues.flat_map(|queue| queue.batches.drain(..)).collect()
-    }
-
-    pub(super) fn take_unsent(&mut self) -> Vec<Batch> {
-        let mut unsent = Vec::new();
-        for queue in self
-            .topics
+    fn queues_mut(&mut self) -> impl Iterator<Item = &mut Queue> {
+        self.topics
             .values_mut()
             .flat_map(|topic| topic.queues.values_mut())
-        {
+    }
+
+    /// Removes and returns all queued batches.
+    pub(super) fn take_all(&mut self) -> Vec<Batch> {
+        self.queues_mut()
+            .flat_map(|queue| queue.batches.drain(..))
+            .collect()
+    }
+
+    /// Removes and returns the queued batches that have no sequence, because they were never sent.
+    pub(super) fn take_unsent(&mut self) -> Vec<Batch> {
+        let mut unsent = Vec::new();
+        for queue in self.queues_mut() {
             let (sent, rest) = queue
                 .batches
                 .drain(..)
@@ -694,26 +758,22 @@ impl Accumulator {
 
     /// Restarts the sequences of all partitions. No batch may be in flight.
     pub(super) fn reset_sequences(&mut self) {
-        for queue in self
-            .topics
-            .values_mut()
-            .flat_map(|topic| topic.queues.values_mut())
-        {
+        for queue in self.queues_mut() {
             queue.sequences = Sequences::default();
         }
     }
 
     /// Resolves batches with unknown outcomes, and returns the partitions that need an epoch bump.
     pub(super) fn resolve_sequences(&mut self) -> Vec<TopicPartition> {
-        let mut wanting = Vec::new();
+        let mut need_epoch_bump = Vec::new();
         for (name, topic) in &mut self.topics {
             for (partition, queue) in &mut topic.queues {
                 if queue.sequences.resolve() {
-                    wanting.push(TopicPartition::new(name.clone(), *partition));
+                    need_epoch_bump.push(TopicPartition::new(name.clone(), *partition));
                 }
             }
         }
-        wanting
+        need_epoch_bump
     }
 
     /// Stores the result of a batch. Adds the results that can be reported now to `due`; the caller
@@ -724,10 +784,12 @@ impl Accumulator {
             // The caller has reported all earlier results.
             self.reporting.clear();
         }
+
         match self.queue(&batch.topic_partition) {
             Some(queue) => queue.results.finish((batch, outcome), due),
             None => due.push((batch, outcome)),
         }
+
         for (batch, _) in &due[before..] {
             self.reporting.extend(self.incomplete.remove(&batch.id));
         }
@@ -735,11 +797,7 @@ impl Accumulator {
 
     /// Removes and returns the results that are blocked on older batches.
     pub(super) fn take_waiting_results(&mut self) -> Vec<FinishedBatch> {
-        let queues = self
-            .topics
-            .values_mut()
-            .flat_map(|topic| topic.queues.values_mut());
-        queues
+        self.queues_mut()
             .flat_map(|queue| queue.results.take_waiting())
             .collect()
     }
@@ -753,10 +811,12 @@ impl Accumulator {
             .collect()
     }
 
+    /// Returns the results that are pending.
     pub(super) fn unfinished(&self) -> Vec<Arc<BatchResult>> {
         self.incomplete.values().cloned().collect()
     }
 
+    /// Returns whether no batch is queued, in flight or waiting to be reported.
     pub(super) fn is_empty(&self) -> bool {
         self.incomplete.is_empty()
     }
@@ -826,7 +886,7 @@ mod tests {
             one_at_a_time: false,
         };
         let mut accumulator = Accumulator::new(batching, None, Random::new(1));
-        accumulator.learn(metadata().topic("t").expect("known"));
+        accumulator.set_topic_metadata(metadata().topic("t").expect("known"));
         accumulator
     }
 

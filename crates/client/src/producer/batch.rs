@@ -54,6 +54,7 @@ pub(super) enum Outcome {
     },
     Failed {
         error: ClientError,
+        /// The index and message of each record that the broker named as invalid.
         record_errors: Vec<(i32, Option<String>)>,
     },
     /// The batch was split. Each part comes with the index of its first record in this batch.
@@ -101,6 +102,7 @@ impl BatchResult {
         }
     }
 
+    /// Returns the result of the record at `index` in the batch.
     fn record_result(
         &self,
         outcome: &Outcome,
@@ -123,22 +125,17 @@ impl BatchResult {
             Outcome::Failed {
                 error,
                 record_errors,
-            } => Err(
-                match record_errors
+            } => {
+                let own_error = record_errors
                     .iter()
-                    .find(|(at, _)| i64::from(*at) == i64::from(index))
-                {
-                    Some((_, Some(message))) => {
-                        ApiError::new(ErrorCode::InvalidRecord, Some(message.clone())).into()
-                    }
-                    Some((_, None)) => error.clone(),
-                    None => ApiError::new(
-                        ErrorCode::InvalidRecord,
-                        Some(BATCH_HAS_INVALID_RECORD.to_owned()),
-                    )
-                    .into(),
-                },
-            ),
+                    .find(|(at, _)| i64::from(*at) == i64::from(index));
+                let message = match own_error {
+                    Some((_, Some(message))) => message.clone(),
+                    Some((_, None)) => return Err(error.clone()),
+                    None => BATCH_HAS_INVALID_RECORD.to_owned(),
+                };
+                Err(ApiError::new(ErrorCode::InvalidRecord, Some(message)).into())
+            }
             Outcome::Split(_) => Err(ErrorCode::UnknownServerError.into()),
         }
     }
@@ -163,6 +160,8 @@ impl Delivery {
             mut index,
             timestamp,
         } = self;
+
+        // If the batch was split, follow the record into its part, which may be split again.
         loop {
             let part = match result.wait().await {
                 Outcome::Split(parts) => find_split_part(parts, index),
@@ -184,6 +183,7 @@ impl Delivery {
     }
 }
 
+/// Returns the part that holds the record at `index`, with the index of the part's first record.
 fn find_split_part(
     parts: &[(u32, Arc<BatchResult>)],
     index: u32,
@@ -209,6 +209,7 @@ pub(super) struct Batch {
     pub(super) order: u64,
     pub(super) topic_partition: TopicPartition,
     pub(super) result: Arc<BatchResult>,
+    /// The index, timestamp and callback of each record that has a callback.
     pub(super) callbacks: Vec<(u32, i64, Callback)>,
     listeners: Listeners,
     pub(super) record_count: i32,
@@ -224,6 +225,7 @@ pub(super) struct Batch {
     /// The batch takes no more records, because it is full or was sent.
     closed: bool,
     content: Content,
+    /// The producer id, epoch and sequence that were last written into the batch.
     stamped: Option<ProducerSequence>,
     is_transactional: bool,
     /// The part of `buffer.memory` that the batch occupies.
@@ -275,6 +277,7 @@ impl Batch {
         part.order = whole.order;
         part.may_be_stored = whole.may_be_stored;
         part.closed = true;
+
         part.seal()?;
         Ok(part)
     }
@@ -311,6 +314,7 @@ impl Batch {
         let Content::Open(builder) = &mut self.content else {
             return Ok(None);
         };
+
         let builder = std::mem::replace(builder, BatchBuilder::new(builder.compression()));
         let uncompressed = builder.uncompressed_size_bytes();
         let bytes = builder.finish()?;
@@ -332,6 +336,7 @@ impl Batch {
         if self.stamped == Some(stamp) {
             return Ok(());
         }
+
         let ProducerSequence {
             producer,
             base_sequence,
@@ -352,6 +357,7 @@ impl Batch {
                 *bytes = copy.into();
             }
         }
+
         self.stamped = Some(stamp);
         Ok(())
     }
@@ -359,24 +365,16 @@ impl Batch {
     /// Sets the result and passes it to the callbacks and listeners. A batch that is dropped
     /// without this fails as if the producer had been closed.
     pub(super) fn complete(mut self, outcome: Outcome) {
-        report_result(
-            &self.result,
-            &self.listeners,
-            std::mem::take(&mut self.callbacks),
-            outcome,
-        );
+        let callbacks = std::mem::take(&mut self.callbacks);
+        report_result(&self.result, &self.listeners, callbacks, outcome);
     }
 }
 
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            report_result(
-                &self.result,
-                &self.listeners,
-                std::mem::take(&mut self.callbacks),
-                closed_outcome(),
-            );
+            let callbacks = std::mem::take(&mut self.callbacks);
+            report_result(&self.result, &self.listeners, callbacks, closed_outcome());
         }
     }
 }
@@ -411,11 +409,13 @@ fn report_result(
             });
         catch_panic(|| listener(&mut tags));
     }
+
     for (index, timestamp, callback) in callbacks {
         match callback {
             Callback::Once(callback) => {
                 catch_panic(|| callback(result.record_result(&outcome, index, timestamp)))
             }
+            // The delivery listener has already got this tag.
             Callback::Tagged(_) if matches!(outcome, Outcome::Delivered { .. }) => {}
             Callback::Tagged(tag) => {
                 if let Some(listener) = &listeners.failure
@@ -426,5 +426,7 @@ fn report_result(
             }
         }
     }
+
+    // This comes last, so that `flush` and `Delivery::wait` return after the callbacks have run.
     result.complete(outcome);
 }

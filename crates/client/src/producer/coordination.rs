@@ -43,16 +43,14 @@ pub(super) async fn send_job(cluster: &Cluster, job: &Job) -> (JobResponse, Opti
         Ok(connection) => connection,
         Err(error) => return (JobResponse::Failed(error), None),
     };
-    let raises = connection
+
+    let bumps_epochs = connection
         .version_of::<InitProducerIdRequest>()
         .is_ok_and(|version| version >= EPOCH_BUMP_VERSION);
-    let raises = (kind == CoordinatorKind::Transaction).then_some(raises);
-    (
-        send(cluster, &connection, job)
-            .await
-            .unwrap_or_else(JobResponse::Failed),
-        raises,
-    )
+    let bumps_epochs = (kind == CoordinatorKind::Transaction).then_some(bumps_epochs);
+
+    let response = send(cluster, &connection, job).await;
+    (response.unwrap_or_else(JobResponse::Failed), bumps_epochs)
 }
 
 async fn send(
@@ -65,6 +63,7 @@ async fn send(
         id: producer_id,
         epoch: producer_epoch,
     } = job.producer.unwrap_or(NO_PRODUCER);
+
     Ok(match &job.work {
         TxnRequest::InitProducerId { raise } => {
             let known = if *raise {
@@ -82,13 +81,14 @@ async fn send(
             JobResponse::InitProducerId(connection.send(&request).await?)
         }
         TxnRequest::AddPartitions(partitions) => {
-            let topics =
-                by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
-            let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic {
-                name: name.clone(),
-                partitions,
-                ..Default::default()
-            });
+            let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition)));
+            let topics = topics
+                .into_iter()
+                .map(|(name, partitions)| AddPartitionsToTxnTopic {
+                    name: name.clone(),
+                    partitions,
+                    ..Default::default()
+                });
             let request = AddPartitionsToTxnRequest {
                 v3_and_below_transactional_id: transactional_id,
                 v3_and_below_producer_id: producer_id,
@@ -96,6 +96,7 @@ async fn send(
                 v3_and_below_topics: topics.collect(),
                 ..Default::default()
             };
+
             let version = connection
                 .version_up_to::<AddPartitionsToTxnRequest>(MAX_CLIENT_ADD_PARTITIONS_VERSION)?;
             JobResponse::AddPartitions(connection.send_at(&request, version).await?)
@@ -118,6 +119,7 @@ async fn send(
                 MAX_COMMIT_VERSION_FOR_TXN_V1
             };
             let version = connection.version_up_to::<TxnOffsetCommitRequest>(max)?;
+
             let ConsumerGroupMetadata {
                 group_id,
                 generation_id,
@@ -173,17 +175,17 @@ async fn commit_offsets(
             .topic(&topic.name)
             .map_or(Uuid::ZERO, |known| known.id);
     }
-    if max >= MIN_TOPIC_ID_COMMIT_VERSION
-        && request.topics.iter().all(|topic| !topic.topic_id.is_zero())
-    {
+
+    let known_by_id = request.topics.iter().all(|topic| !topic.topic_id.is_zero());
+    if max >= MIN_TOPIC_ID_COMMIT_VERSION && known_by_id {
         let response = connection.send_at(&request, max).await?;
         if let Some(response) = to_v5_response(response, &request) {
             return Ok(response);
         }
     }
-    Ok(connection
-        .send_at(&request, max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1))
-        .await?)
+
+    let version_with_names = max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1);
+    Ok(connection.send_at(&request, version_with_names).await?)
 }
 
 /// Converts a response to the topic names and error codes of version 5, which callers expect.
@@ -198,6 +200,7 @@ fn to_v5_response(
             .iter()
             .find(|asked| asked.topic_id == topic.topic_id)?;
         topic.name.clone_from(&asked.name);
+
         for partition in &mut topic.partitions {
             match ErrorCode::from_code(partition.error_code) {
                 ErrorCode::UnknownTopicId => return None,
@@ -222,6 +225,7 @@ fn offset_topics(offsets: &Offsets) -> Vec<TxnOffsetCommitRequestTopic> {
         };
         (&partition.topic, entry)
     }));
+
     let topic = |(name, partitions): (&String, _)| TxnOffsetCommitRequestTopic {
         name: name.clone(),
         partitions,

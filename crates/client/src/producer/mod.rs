@@ -10,8 +10,8 @@
 //!
 //! With a `transactional.id` the producer sends records in transactions
 //! ([`Producer::begin_transaction`] and the methods after it): readers of committed records see all
-//! records of a transaction or none. [`TransactionError`] says what
-//! a program can still do after an error.
+//! records of a transaction or none. [`TransactionError`] says what a program can still do after an
+//! error.
 //!
 //! `transaction.two.phase.commit.enable` changes nothing on the wire, as in Kafka 4.3.
 //!
@@ -78,7 +78,7 @@ struct Shared {
     accumulator: Mutex<Accumulator>,
     /// Wakes the sender task.
     wake: Notify,
-    gathering: BatchConfig,
+    batching: BatchConfig,
     /// The number of `send` calls that are blocked on `buffer.memory`.
     waiting: AtomicUsize,
     last_error: Mutex<Option<ClientError>>,
@@ -135,68 +135,29 @@ impl Producer {
         auto_create: AutoCreate,
         clock: Arc<dyn Clock>,
     ) -> Result<Producer, ClientError> {
-        let compression: Compression = config
-            .string("compression.type")
-            .unwrap_or("none")
-            .parse()
-            .unwrap_or(Compression::None);
-        let level = match compression {
-            Compression::Gzip => {
-                Some(config.int("compression.gzip.level")).filter(|level| *level != -1)
-            }
-            Compression::Lz4 => Some(config.int("compression.lz4.level")),
-            Compression::Zstd => Some(config.int("compression.zstd.level")),
-            Compression::None | Compression::Snappy => None,
-        };
-        let idempotent = config.boolean("enable.idempotence");
-        let max_in_flight = config.size("max.in.flight.requests.per.connection");
-        let gathering = BatchConfig {
-            batch_size: config.size("batch.size").max(1),
-            linger: config.millis("linger.ms"),
-            compression,
-            compression_level: level,
-            ignore_keys: config.boolean("partitioner.ignore.keys"),
-            adaptive: config.boolean("partitioner.adaptive.partitioning.enable"),
-            availability_timeout: config.millis("partitioner.availability.timeout.ms"),
-            round_robin: config.string("partitioner.class").is_some(),
-            rack: config
-                .string("client.rack")
-                .filter(|rack| !rack.is_empty() && config.boolean("partitioner.rack.aware"))
-                .map(str::to_owned),
-            idempotent,
-            one_at_a_time: max_in_flight == 1,
-        };
-        let sending = SenderConfig {
-            acks: match config.string("acks") {
-                Some("0") => 0,
-                Some("1") => 1,
-                _ => -1,
-            },
-            retries: u32::try_from(config.int("retries")).unwrap_or(0),
-            max_in_flight,
-            max_request_size: config.size("max.request.size"),
-            delivery_timeout: config.millis("delivery.timeout.ms"),
-            metadata_max_age: config.millis("metadata.max.age.ms"),
-            metadata_max_idle: config.millis("metadata.max.idle.ms"),
-            auto_create,
-        };
+        let batching = batch_config(config);
+        let idempotent = batching.idempotent;
+        let sending = sender_config(config, auto_create);
         let transactions = config.string("transactional.id").map(|id| {
             let retry_pause = config.millis("retry.backoff.ms");
             Transactions::new(id, config.int("transaction.timeout.ms"), retry_pause)
         });
         let is_transactional = transactions.is_some();
+
         let buffer_memory = config.size("buffer.memory").min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
             accumulator: Mutex::new(Accumulator::new(
-                gathering.clone(),
+                batching.clone(),
                 transactions,
                 Random::from_entropy(),
             )),
             wake: Notify::new(),
-            gathering,
+            batching,
             waiting: AtomicUsize::new(0),
             last_error: Mutex::default(),
         });
+
+        // A transactional producer gets its id in `init_transactions`.
         let wants_id = idempotent && !is_transactional;
         let sender = Sender::new(
             Arc::clone(&shared),
@@ -205,6 +166,7 @@ impl Producer {
             Backoff::for_retries(config),
             wants_id,
         );
+
         Ok(Producer {
             task: Mutex::new(Some(tokio::spawn(sender.run()))),
             shared,
@@ -234,7 +196,7 @@ impl Producer {
     /// Errors: the record is too large, the topic or partition does not exist, there was not enough
     /// free memory in time, or the producer is closed.
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Delivery, ClientError> {
-        self.offer(record, &mut None).await
+        self.send_record(record, &mut None).await
     }
 
     /// Like [`Producer::send`], with a completion callback. Callbacks run on the sender task, so
@@ -245,7 +207,7 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: impl FnOnce(Result<RecordMetadata, ClientError>) + Send + 'static,
     ) -> Result<Delivery, ClientError> {
-        self.offer(record, &mut Some(Callback::Once(Box::new(callback))))
+        self.send_record(record, &mut Some(Callback::Once(Box::new(callback))))
             .await
     }
 
@@ -257,7 +219,8 @@ impl Producer {
         record: ProducerRecord<'_>,
         tag: u64,
     ) -> Result<Delivery, ClientError> {
-        self.offer(record, &mut Some(Callback::Tagged(tag))).await
+        self.send_record(record, &mut Some(Callback::Tagged(tag)))
+            .await
     }
 
     /// Sets the listener for failed tagged records. It applies to later sends.
@@ -270,12 +233,13 @@ impl Producer {
         self.shared.accumulator().listeners.delivery = Some(listener);
     }
 
-    async fn offer(
+    /// Buffers a record. If the record is not accepted, the open transaction fails too.
+    async fn send_record(
         &self,
         record: ProducerRecord<'_>,
         callback: &mut Option<Callback>,
     ) -> Result<Delivery, ClientError> {
-        let outcome = self.accept(record, callback).await;
+        let outcome = self.append(record, callback).await;
         if let Err(error) = &outcome
             && let Some(transactions) = &mut self.shared.accumulator().transactions
         {
@@ -284,12 +248,16 @@ impl Producer {
         outcome
     }
 
-    async fn accept(
+    /// Appends a record to the accumulator. If the accumulator lacks memory or metadata, waits for
+    /// it without the lock and tries again.
+    async fn append(
         &self,
         mut record: ProducerRecord<'_>,
         callback: &mut Option<Callback>,
     ) -> Result<Delivery, ClientError> {
         self.check_size(&record)?;
+
+        // Set at the first wait, so that a send that does not wait avoids this clock read.
         let mut deadline = None;
         let mut memory = None;
         loop {
@@ -300,6 +268,7 @@ impl Producer {
                 }
                 accumulator.append(&record, &*self.clock, &mut memory, callback)
             };
+
             match appended {
                 AppendResult::Done {
                     delivery,
@@ -317,7 +286,7 @@ impl Producer {
                 }
                 AppendResult::NeedsMetadata => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.max_block);
-                    self.learn(&record, deadline).await?;
+                    self.wait_for_metadata(&record, deadline).await?;
                 }
             }
         }
@@ -344,6 +313,7 @@ impl Producer {
         Err(ApiError::new(ErrorCode::MessageTooLarge, Some(message)).into())
     }
 
+    /// Reserves `bytes` of `buffer.memory`, and waits until `deadline` if they are not free.
     async fn allocate(
         &self,
         bytes: usize,
@@ -354,14 +324,13 @@ impl Producer {
         if let Ok(permit) = Arc::clone(&self.memory).try_acquire_many_owned(permits) {
             return Ok(permit);
         }
+
+        // While a send waits for memory, the sender does not hold batches back for `linger.ms`.
         let _waiting = MemoryWaitGuard::new(&self.shared);
         self.shared.wake.notify_one();
-        match timeout_at(
-            deadline,
-            Arc::clone(&self.memory).acquire_many_owned(permits),
-        )
-        .await
-        {
+
+        let acquire = Arc::clone(&self.memory).acquire_many_owned(permits);
+        match timeout_at(deadline, acquire).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) => Err(ClientError::Closed("producer")),
             Err(_) => {
@@ -378,7 +347,7 @@ impl Producer {
     }
 
     /// Waits until the client knows the record's topic, and its partition if the record names one.
-    async fn learn(
+    async fn wait_for_metadata(
         &self,
         record: &ProducerRecord<'_>,
         deadline: Instant,
@@ -387,19 +356,20 @@ impl Producer {
         loop {
             let found =
                 timeout_at(deadline, self.cluster.topic(record.topic, self.auto_create)).await;
-            let known = match found {
+            let partition_count = match found {
                 Ok(Ok(topic)) => {
                     let count = topic.partitions.len();
                     {
-                        let (metadata, mut accumulator) =
-                            (self.cluster.metadata(), self.shared.accumulator());
-                        accumulator.learn(&topic);
+                        let metadata = self.cluster.metadata();
+                        let mut accumulator = self.shared.accumulator();
+                        accumulator.set_topic_metadata(&topic);
                         accumulator.update_racks(&metadata);
                     }
-                    if record.partition.is_none_or(|partition| {
+
+                    let has_partition = record.partition.is_none_or(|partition| {
                         usize::try_from(partition).is_ok_and(|partition| partition < count)
-                    }) && count > 0
-                    {
+                    });
+                    if has_partition && count > 0 {
                         return Ok(());
                     }
                     Some(count)
@@ -411,17 +381,19 @@ impl Producer {
                 Err(_) => {
                     return Err(self.missing_metadata_error(
                         record,
-                        self.shared.accumulator().partitions_of(record.topic),
+                        self.shared.accumulator().partition_count(record.topic),
                         None,
                     ));
                 }
             };
+
             // Partitions may have been added since the metadata was fetched.
             self.cluster.expire_topic(record.topic);
+
             let pause = self.cluster.backoff().pause(failures);
             failures += 1;
             if Instant::now() + pause >= deadline {
-                return Err(self.missing_metadata_error(record, known, None));
+                return Err(self.missing_metadata_error(record, partition_count, None));
             }
             tokio::time::sleep(pause).await;
         }
@@ -433,7 +405,8 @@ impl Producer {
         partitions: Option<usize>,
         cause: Option<&ClientError>,
     ) -> ClientError {
-        let (topic, limit) = (record.topic, self.max_block.as_millis());
+        let topic = record.topic;
+        let limit = self.max_block.as_millis();
         let mut message = match (record.partition, partitions) {
             (Some(partition), Some(count)) => {
                 format!(
@@ -443,13 +416,16 @@ impl Producer {
             }
             _ => format!("Topic {topic} not present in metadata after {limit} ms."),
         };
+
         if let Some(cause) = cause {
             message.push_str(&format!(" ({cause})"));
         }
         ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into()
     }
 
-    fn transactions<T>(
+    /// Runs `call` on the transaction state under the accumulator's lock, then wakes the sender,
+    /// which sends any request that the call has queued.
+    fn with_transactions<T>(
         &self,
         call: impl FnOnce(&mut Transactions) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
@@ -457,18 +433,21 @@ impl Producer {
         if accumulator.closed {
             return Err(ClientError::Closed("producer"));
         }
+
         let transactions = accumulator.transactions.as_mut().ok_or_else(|| {
             let message = "Cannot use transactional methods without enabling transactions by \
                            setting the transactional.id configuration property";
             TransactionError::InvalidState(message.to_owned())
         })?;
+
         let outcome = call(transactions)?;
         drop(accumulator);
         self.shared.wake.notify_one();
         Ok(outcome)
     }
 
-    async fn completed(
+    /// Waits up to `max.block.ms` for a transactional call to complete.
+    async fn wait_for_completion(
         &self,
         call: &'static str,
         completion: Arc<Completion>,
@@ -483,6 +462,7 @@ impl Producer {
         }
     }
 
+    /// Returns the cluster's finalized `transaction.version`, if it is known.
     fn announced_version(&self) -> Option<ClusterTxnVersion> {
         let (epoch, level) = self.cluster.finalized_feature("transaction.version")?;
         Some(ClusterTxnVersion { epoch, level })
@@ -495,10 +475,12 @@ impl Producer {
     /// Waits up to `max.block.ms`. If this call, a commit or an abort times out or is cancelled, it
     /// must be retried before any other call.
     pub async fn init_transactions(&self) -> Result<(), ClientError> {
-        let completion = self.transactions(Transactions::initialize)?;
-        self.completed("initTransactions", completion).await?;
+        let completion = self.with_transactions(Transactions::initialize)?;
+        self.wait_for_completion("initTransactions", completion)
+            .await?;
+
         if let Some(announced) = self.announced_version() {
-            self.transactions(|transactions| {
+            self.with_transactions(|transactions| {
                 transactions.update_txn_version(announced, true);
                 Ok(())
             })?;
@@ -508,7 +490,7 @@ impl Producer {
 
     /// Begins a transaction, which includes all records sent until it is committed or aborted.
     pub fn begin_transaction(&self) -> Result<(), ClientError> {
-        self.transactions(Transactions::begin)
+        self.with_transactions(Transactions::begin)
     }
 
     /// Adds a group's offsets to the transaction, so that the offsets and the records of the
@@ -528,28 +510,33 @@ impl Producer {
             );
             return Err(TransactionError::InvalidState(message).into());
         }
+
         if offsets.is_empty() {
             return Ok(());
         }
-        let completion = self.transactions(|transactions| {
+
+        let completion = self.with_transactions(|transactions| {
             transactions.send_offsets(offsets.clone(), group.clone())
         })?;
-        self.completed("sendOffsetsToTransaction", completion).await
+        self.wait_for_completion("sendOffsetsToTransaction", completion)
+            .await
     }
 
     /// Sends the remaining records of the transaction and commits it. If any record was not
     /// delivered, this fails and commits nothing.
     pub async fn commit_transaction(&self) -> Result<(), ClientError> {
         let announced = self.announced_version();
-        let completion = self.transactions(|transactions| transactions.commit(announced))?;
-        self.completed("commitTransaction", completion).await
+        let completion = self.with_transactions(|transactions| transactions.commit(announced))?;
+        self.wait_for_completion("commitTransaction", completion)
+            .await
     }
 
     /// Aborts the transaction; records that were not sent yet fail.
     pub async fn abort_transaction(&self) -> Result<(), ClientError> {
         let announced = self.announced_version();
-        let completion = self.transactions(|transactions| transactions.abort(announced))?;
-        self.completed("abortTransaction", completion).await
+        let completion = self.with_transactions(|transactions| transactions.abort(announced))?;
+        self.wait_for_completion("abortTransaction", completion)
+            .await
     }
 
     /// Sends everything that was accepted before this call, and waits for the results.
@@ -559,6 +546,7 @@ impl Producer {
             accumulator.flushes += 1;
             accumulator.incomplete()
         };
+
         let flushing = FlushGuard(&self.shared);
         self.shared.wake.notify_one();
         wait_for_results(results).await;
@@ -571,6 +559,7 @@ impl Producer {
     pub async fn close(&self, limit: Duration) -> bool {
         self.shared.accumulator().closed = true;
         self.shared.wake.notify_one();
+
         let task = self.task.lock().take();
         let mut closing = CloseGuard {
             producer: self,
@@ -579,19 +568,22 @@ impl Producer {
         let Some(task) = &mut closing.task else {
             return true;
         };
+
         let in_time = timeout(limit, &mut *task).await.is_ok();
         if !in_time {
             task.abort();
             // This waits until the task has dropped its batches.
             drop(task.await);
-            self.give_up();
+            self.fail_unfinished();
         }
+
         closing.task = None;
         self.cluster.close();
         in_time
     }
 
-    fn give_up(&self) {
+    /// Fails every record that has no result yet, after the sender task was aborted.
+    fn fail_unfinished(&self) {
         let (finished, batches, results) = {
             let mut accumulator = self.shared.accumulator();
             accumulator.closed = true;
@@ -604,9 +596,12 @@ impl Producer {
                 accumulator.unfinished(),
             )
         };
+
+        // These batches have their results, and only waited for older ones to be reported.
         for (batch, outcome) in finished {
             batch.complete(outcome);
         }
+
         let outcome = || Outcome::Failed {
             error: ClientError::Closed("producer"),
             record_errors: Vec::new(),
@@ -624,8 +619,58 @@ impl Drop for Producer {
     fn drop(&mut self) {
         if let Some(task) = self.task.lock().take() {
             task.abort();
-            self.give_up();
+            self.fail_unfinished();
         }
+    }
+}
+
+fn batch_config(config: &ClientConfig) -> BatchConfig {
+    let compression: Compression = config
+        .string("compression.type")
+        .unwrap_or("none")
+        .parse()
+        .unwrap_or(Compression::None);
+    let compression_level = match compression {
+        Compression::Gzip => {
+            Some(config.int("compression.gzip.level")).filter(|level| *level != -1)
+        }
+        Compression::Lz4 => Some(config.int("compression.lz4.level")),
+        Compression::Zstd => Some(config.int("compression.zstd.level")),
+        Compression::None | Compression::Snappy => None,
+    };
+
+    BatchConfig {
+        batch_size: config.size("batch.size").max(1),
+        linger: config.millis("linger.ms"),
+        compression,
+        compression_level,
+        ignore_keys: config.boolean("partitioner.ignore.keys"),
+        adaptive: config.boolean("partitioner.adaptive.partitioning.enable"),
+        availability_timeout: config.millis("partitioner.availability.timeout.ms"),
+        round_robin: config.string("partitioner.class").is_some(),
+        rack: config
+            .string("client.rack")
+            .filter(|rack| !rack.is_empty() && config.boolean("partitioner.rack.aware"))
+            .map(str::to_owned),
+        idempotent: config.boolean("enable.idempotence"),
+        one_at_a_time: config.size("max.in.flight.requests.per.connection") == 1,
+    }
+}
+
+fn sender_config(config: &ClientConfig, auto_create: AutoCreate) -> SenderConfig {
+    SenderConfig {
+        acks: match config.string("acks") {
+            Some("0") => 0,
+            Some("1") => 1,
+            _ => -1,
+        },
+        retries: u32::try_from(config.int("retries")).unwrap_or(0),
+        max_in_flight: config.size("max.in.flight.requests.per.connection"),
+        max_request_size: config.size("max.request.size"),
+        delivery_timeout: config.millis("delivery.timeout.ms"),
+        metadata_max_age: config.millis("metadata.max.age.ms"),
+        metadata_max_idle: config.millis("metadata.max.idle.ms"),
+        auto_create,
     }
 }
 
@@ -669,6 +714,7 @@ impl Drop for FlushGuard<'_> {
     }
 }
 
+/// Waits for these results, and for those of the parts of any batch that was split.
 async fn wait_for_results(mut results: Vec<Arc<BatchResult>>) {
     while let Some(result) = results.pop() {
         if let Outcome::Split(parts) = result.wait().await {

@@ -15,6 +15,7 @@ use crate::metadata::{Metadata, TopicMetadata};
 pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     const R: u32 = 24;
+
     let mut h = 0x9747_b28c ^ data.len() as u32;
     let mut words = data.chunks_exact(4);
     for word in &mut words {
@@ -24,6 +25,7 @@ pub fn murmur2(data: &[u8]) -> u32 {
         k = k.wrapping_mul(M);
         h = h.wrapping_mul(M) ^ k;
     }
+
     let rest = words.remainder();
     if !rest.is_empty() {
         for (place, byte) in rest.iter().enumerate() {
@@ -31,6 +33,7 @@ pub fn murmur2(data: &[u8]) -> u32 {
         }
         h = h.wrapping_mul(M);
     }
+
     h ^= h >> 13;
     h = h.wrapping_mul(M);
     h ^ (h >> 15)
@@ -49,14 +52,14 @@ pub(super) struct RoundRobin {
 
 impl RoundRobin {
     pub(super) fn partition(&mut self, topic: &TopicMetadata) -> i32 {
-        let turn = (self.next & 0x7fff_ffff) as usize;
+        let index = (self.next & 0x7fff_ffff) as usize;
         self.next = self.next.wrapping_add(1);
-        nth_available_partition(topic, turn)
+        nth_available_partition(topic, index)
     }
 }
 
-/// Returns the partition at index `turn` among those with a leader, falling back to all partitions.
-fn nth_available_partition(topic: &TopicMetadata, turn: usize) -> i32 {
+/// Returns the partition at `index` among those with a leader, falling back to all partitions.
+fn nth_available_partition(topic: &TopicMetadata, index: usize) -> i32 {
     let available: Vec<i32> = topic
         .partitions
         .iter()
@@ -64,8 +67,8 @@ fn nth_available_partition(topic: &TopicMetadata, turn: usize) -> i32 {
         .map(|it| it.partition)
         .collect();
     match available.len() {
-        0 => (turn % topic.partitions.len().max(1)) as i32,
-        count => available[turn % count],
+        0 => (index % topic.partitions.len().max(1)) as i32,
+        count => available[index % count],
     }
 }
 
@@ -92,12 +95,14 @@ impl StickyPartitioner {
         if let Some(current) = self.current {
             return current;
         }
+
         let next = self.draw(topic, random);
         self.current = Some(next);
         self.produced_bytes = 0;
         next
     }
 
+    /// Chooses a partition at random, by the weights if there are any.
     fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         match &self.load {
             None if !self.in_rack.is_empty() => {
@@ -156,11 +161,16 @@ impl StickyPartitioner {
 }
 
 impl PartitionWeights {
+    /// Gives shorter queues more weight. Returns `None` if a uniform choice is as good.
     fn from_queues(queues: &[(i32, usize)], all: usize) -> Option<PartitionWeights> {
         let longest = queues.iter().map(|(_, length)| *length).max()?;
-        if all < 2 || (queues.len() == all && queues.iter().all(|(_, length)| *length == longest)) {
+        let equally_loaded =
+            queues.len() == all && queues.iter().all(|(_, length)| *length == longest);
+        if all < 2 || equally_loaded {
             return None;
         }
+
+        // The longest queue gets weight 1.
         let mut sum = 0;
         let weights = queues.iter().map(|(_, length)| {
             sum += (longest + 1 - length) as u64;

@@ -23,10 +23,12 @@ impl ResultOrder {
         self.0.push_back((batch, None));
     }
 
+    /// Returns whether the batch is one of the `count` oldest unreported batches.
     pub(super) fn is_among_oldest(&self, batch: u64, count: usize) -> bool {
         self.0.iter().take(count).any(|(id, _)| *id == batch)
     }
 
+    /// Replaces the batch `whole` with its parts, at the same position.
     pub(super) fn split(&mut self, whole: u64, parts: impl Iterator<Item = u64>) {
         let Some(at) = self.position(whole) else {
             return;
@@ -44,6 +46,8 @@ impl ResultOrder {
             Some(0) => {
                 self.0.pop_front();
                 due.push(finished);
+
+                // Newer batches may have been waiting for this one.
                 while let Some(next) = self.0.front_mut().and_then(|(_, finished)| finished.take())
                 {
                     self.0.pop_front();

@@ -55,7 +55,9 @@ pub(super) enum ErrorAction {
 
 #[derive(Debug)]
 pub(super) struct Sequences {
+    /// The producer id and epoch under which the partition's sequences are assigned.
     producer: Option<ProducerIdAndEpoch>,
+    /// The base sequence of the next new batch.
     next: i32,
     last_acked_sequence: i32,
     last_acked_offset: i64,
@@ -95,15 +97,17 @@ impl Sequences {
         self.topic_id = topic_id;
     }
 
+    /// Returns the batch's sequence, if it has been assigned one.
     pub(super) fn stamp(&self, batch: u64) -> Option<ProducerSequence> {
         self.position(batch).map(|at| self.in_flight[at].stamp)
     }
 
     /// Returns the batch's current sequence, and marks the batch as resent.
     pub(super) fn send_again(&mut self, batch: u64) -> Option<ProducerSequence> {
-        let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
-        (it.reset, it.topic_id) = (false, self.topic_id);
-        Some(it.stamp)
+        let sent = self.in_flight.iter_mut().find(|sent| sent.batch == batch)?;
+        sent.reset = false;
+        sent.topic_id = self.topic_id;
+        Some(sent.stamp)
     }
 
     /// Returns whether this batch, the first in the queue, may be sent now.
@@ -117,10 +121,10 @@ impl Sequences {
             // Retry one batch at a time, oldest first.
             Some(at) => at == 0,
             None => {
-                let begun = self.producer == Some(current)
+                let first_is_acknowledged = self.producer == Some(current)
                     && self.last_acked_sequence != NO_SEQUENCE
                     && self.last_acked_topic_id == self.topic_id;
-                (self.in_flight.is_empty() || begun) && self.unresolved.is_none()
+                (self.in_flight.is_empty() || first_is_acknowledged) && self.unresolved.is_none()
             }
         }
     }
@@ -135,6 +139,7 @@ impl Sequences {
         if self.producer != Some(current) {
             self.start_at_zero(current);
         }
+
         let stamp = ProducerSequence {
             producer: current,
             base_sequence: self.next,
@@ -163,6 +168,7 @@ impl Sequences {
             batch.unanswered = false;
             next = increment_sequence(next, batch.count);
         }
+
         self.producer = Some(current);
         self.next = next;
         self.last_acked_sequence = NO_SEQUENCE;
@@ -177,18 +183,19 @@ impl Sequences {
         }
     }
 
+    /// Records that the leader has appended the batch. `base_offset` is -1 if it is unknown.
     pub(super) fn acknowledged(&mut self, batch: u64, base_offset: i64) {
         let Some(at) = self.position(batch) else {
             return;
         };
+
         let done = self.in_flight.remove(at);
         let last = increment_sequence(done.stamp.base_sequence, done.count - 1);
         self.last_acked_sequence = self.last_acked_sequence.max(last);
         self.last_acked_topic_id = done.topic_id;
         if base_offset >= 0 {
-            self.last_acked_offset = self
-                .last_acked_offset
-                .max(base_offset + i64::from(done.count) - 1);
+            let last_offset = base_offset + i64::from(done.count) - 1;
+            self.last_acked_offset = self.last_acked_offset.max(last_offset);
         }
     }
 
@@ -198,6 +205,7 @@ impl Sequences {
         let Some(at) = self.position(batch) else {
             return;
         };
+
         let gone = self.in_flight.remove(at);
         for batch in &mut self.in_flight[at..] {
             batch.stamp.base_sequence = decrement_sequence(batch.stamp.base_sequence, gone.count);
@@ -221,26 +229,29 @@ impl Sequences {
         if self.unresolved.is_none() || !self.in_flight.is_empty() {
             return false;
         }
+
         self.unresolved = None;
         self.gap_may_close = false;
         !self.is_next(self.next)
     }
 
+    /// Returns whether `sequence` directly follows the last acknowledged one.
     fn is_next(&self, sequence: i32) -> bool {
         i64::from(sequence) - i64::from(self.last_acked_sequence) == 1
     }
 
-    /// Returns what to do with a batch in flight after a broker's error. A `transactional` producer
-    /// gets no new epoch within a transaction.
+    /// Returns what to do with a batch in flight after a broker's error. `retriable` decides for
+    /// errors that are not about sequences. A `transactional` producer gets no new epoch within a
+    /// transaction.
     pub(super) fn verdict(
         &self,
         batch: u64,
         code: ErrorCode,
         log_start_offset: i64,
-        otherwise: bool,
+        retriable: bool,
         transactional: bool,
     ) -> ErrorAction {
-        let otherwise = if otherwise {
+        let otherwise = if retriable {
             ErrorAction::Retry
         } else {
             ErrorAction::Fail
@@ -248,14 +259,15 @@ impl Sequences {
         let Some(at) = self.position(batch) else {
             return otherwise;
         };
-        let it = &self.in_flight[at];
+
+        let sent = &self.in_flight[at];
         match code {
             // Retry until the response for the older batch shows whether that batch was appended.
             ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => {
                 ErrorAction::Retry
             }
             // The broker did not know its log start offset; a retry will report it.
-            ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => {
+            ErrorCode::UnknownProducerId if log_start_offset == -1 || sent.reset => {
                 ErrorAction::Retry
             }
             // All of the producer's records have been deleted.
@@ -268,17 +280,17 @@ impl Sequences {
             // The records have been deleted, or the broker has lost its state.
             ErrorCode::UnknownProducerId => ErrorAction::RetryWithNewEpoch,
             // The error is stale: the batch has since been renumbered.
-            ErrorCode::OutOfOrderSequenceNumber if it.reset => ErrorAction::Retry,
+            ErrorCode::OutOfOrderSequenceNumber if sent.reset => ErrorAction::Retry,
             // The leader has acknowledged a newer batch, so it may have appended this batch too.
             ErrorCode::OutOfOrderSequenceNumber
-                if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) =>
+                if self.unresolved.is_none() && !self.is_next(sent.stamp.base_sequence) =>
             {
                 ErrorAction::Retry
             }
             ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
             // Differs: delayed requests on an abandoned connection could still fill the gap and
             // append this batch, so retrying in a new epoch could duplicate it.
-            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => {
+            ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && sent.unanswered => {
                 ErrorAction::Abandon
             }
             ErrorCode::OutOfOrderSequenceNumber => ErrorAction::RetryWithNewEpoch,
@@ -291,6 +303,7 @@ impl Sequences {
         let Some(at) = self.position(batch) else {
             return;
         };
+
         let whole = self.in_flight.remove(at);
         let mut base_sequence = whole.stamp.base_sequence;
         for (index, (part, count)) in parts.iter().enumerate() {
@@ -298,15 +311,13 @@ impl Sequences {
                 producer: whole.stamp.producer,
                 base_sequence,
             };
-            self.in_flight.insert(
-                at + index,
-                InFlight {
-                    batch: *part,
-                    stamp,
-                    count: *count,
-                    ..whole
-                },
-            );
+            let part = InFlight {
+                batch: *part,
+                stamp,
+                count: *count,
+                ..whole
+            };
+            self.in_flight.insert(at + index, part);
             base_sequence = increment_sequence(base_sequence, *count);
         }
     }

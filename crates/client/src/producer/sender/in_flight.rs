@@ -22,6 +22,7 @@ pub(super) struct SentBatches {
     pub(super) batches: Vec<Batch>,
     /// The partitions of batches that expired in flight, and their memory until the request ends.
     pub(super) expired: Vec<(TopicPartition, Option<OwnedSemaphorePermit>)>,
+    /// The name of each topic by its id, because later versions of the response have only ids.
     pub(super) names: HashMap<Uuid, String>,
 }
 
@@ -54,7 +55,8 @@ impl InFlightRequests {
         &mut self,
         context: &mut Context<'_>,
     ) -> Option<(SentBatches, Response)> {
-        let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else {
+        let oldest = self.0.front_mut()?;
+        let Poll::Ready(response) = oldest.response.as_mut().poll(context) else {
             return None;
         };
         Some((self.0.pop_front()?.sent, response))

@@ -37,6 +37,7 @@ use crate::metadata::Metadata;
 use crate::pool::Use;
 use crate::retry::{Backoff, RetryTimer};
 
+/// The last version of Produce that has the names of topics instead of their ids.
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// The last version of Produce that does not imply `transaction.version` 2.
 const MAX_PRODUCE_VERSION_FOR_TXN_V1: i16 = 11;
@@ -62,8 +63,8 @@ enum Event {
     ProducerId(Result<ProducerIdAndEpoch, ClientError>),
     Coordinated {
         job: Box<Job>,
-        answer: JobResponse,
-        raises_epochs: Option<bool>,
+        response: JobResponse,
+        bumps_epochs: Option<bool>,
     },
     Refreshed(Result<(), ClientError>),
 }
@@ -79,6 +80,7 @@ struct BrokerState {
 enum ProducerIdState {
     /// No idempotent producer id is needed: idempotence is off, or transactions manage the id.
     NotWanted,
+    /// An id is to be requested, but not before `after`.
     Wanted {
         after: Option<Instant>,
         failures: u32,
@@ -100,9 +102,10 @@ pub(super) struct Sender {
     tasks: JoinSet<Event>,
     /// The results to report as soon as the accumulator is unlocked.
     due: Vec<FinishedBatch>,
-    identity: ProducerIdState,
+    producer_id: ProducerIdState,
     /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
-    rewrite: BTreeSet<TopicPartition>,
+    needs_epoch_bump: BTreeSet<TopicPartition>,
+    /// Whether to fetch metadata at `refresh_after`, without waiting for `metadata.max.age.ms`.
     refresh_wanted: bool,
     refreshing: bool,
     refresh_failures: u32,
@@ -120,7 +123,7 @@ impl Sender {
         backoff: Backoff,
         wants_id: bool,
     ) -> Sender {
-        let identity = if wants_id {
+        let producer_id = if wants_id {
             ProducerIdState::Wanted {
                 after: None,
                 failures: 0,
@@ -128,6 +131,7 @@ impl Sender {
         } else {
             ProducerIdState::NotWanted
         };
+
         Sender {
             shared,
             metadata: Arc::default(),
@@ -137,8 +141,8 @@ impl Sender {
             brokers: HashMap::new(),
             tasks: JoinSet::new(),
             due: Vec::new(),
-            identity,
-            rewrite: BTreeSet::new(),
+            producer_id,
+            needs_epoch_bump: BTreeSet::new(),
             refresh_wanted: false,
             refreshing: false,
             refresh_failures: 0,
@@ -157,14 +161,18 @@ impl Sender {
                     self.handle(event);
                 }
             }
-            let (progress, next) = self.turn();
+
+            let (progress, next) = self.run_once();
             if progress {
                 continue;
             }
+
+            // A closed producer stops when all batches are reported and no transaction is open.
             {
                 let mut accumulator = self.shared.accumulator();
                 if accumulator.closed && accumulator.is_empty() {
                     match &mut accumulator.transactions {
+                        // Wait for the coordinator's response.
                         Some(transactions)
                             if transactions.is_completing() || transactions.has_jobs() => {}
                         Some(transactions) if transactions.is_ongoing() => {
@@ -177,6 +185,7 @@ impl Sender {
                     }
                 }
             }
+
             let timer = async {
                 match next {
                     Some(next) => sleep_until(next).await,
@@ -184,9 +193,9 @@ impl Sender {
                 }
             };
             tokio::select! {
-                next_responses = next_responses(&mut self.brokers) => {
-                    for (sent, response) in next_responses {
-                        self.answered(sent, response);
+                responses = next_responses(&mut self.brokers) => {
+                    for (sent, response) in responses {
+                        self.on_produce_response(sent, response);
                     }
                 }
                 Some(event) = self.tasks.join_next() => {
@@ -201,42 +210,47 @@ impl Sender {
     }
 
     /// Starts at most one request per broker. Returns whether any started, and the next wake-up.
-    fn turn(&mut self) -> (bool, Option<Instant>) {
+    fn run_once(&mut self) -> (bool, Option<Instant>) {
         let now = Instant::now();
+        // Each step lowers `next` to the time at which it has to run again.
         let mut next = None;
         self.expire(now, &mut next);
         self.ensure_producer_id(now, &mut next);
         self.coordinate(now, &mut next);
+
         let metadata = self.cluster.metadata();
-        let update = !Arc::ptr_eq(&metadata, &self.metadata);
+        let metadata_changed = !Arc::ptr_eq(&metadata, &self.metadata);
         let ready = {
             let mut accumulator = self.shared.accumulator();
-            if update {
+            if metadata_changed {
                 accumulator.update_topics(&metadata);
             }
             accumulator.ready(&metadata, now, self.shared.memory_is_short(), &self.backoff)
         };
         self.metadata = metadata;
         next = earliest_deadline(next, ready.next);
+
         let mut progress = false;
         for (broker, partitions) in &ready.brokers {
-            progress |= self.serve(*broker, partitions, now, &mut next);
+            progress |= self.send_ready_batches(*broker, partitions, now, &mut next);
         }
-        self.leader_timer.set_leaderless(
-            ready
-                .unknown_leaders
-                .first()
-                .filter(|_| self.refresh_failures == 0),
-        );
+
+        let leaderless_topic = ready
+            .unknown_leaders
+            .first()
+            .filter(|_| self.refresh_failures == 0);
+        self.leader_timer.set_leaderless(leaderless_topic);
         if !ready.unknown_leaders.is_empty() {
             self.refresh_wanted = true;
         }
         self.refresh(now, &mut next);
+
         (progress, next)
     }
 
-    /// Sends one request to a broker, if it is connected and may get another request.
-    fn serve(
+    /// Sends one request to a broker, if it is connected and may get another request. Starts to
+    /// connect if necessary. Returns whether any batch was taken from the accumulator.
+    fn send_ready_batches(
         &mut self,
         broker: i32,
         partitions: &[TopicPartition],
@@ -247,11 +261,13 @@ impl Sender {
         if state.connection.as_ref().is_some_and(Connection::is_closed) {
             state.connection = None;
         }
+
         let is_ready =
             state.connection.is_some() && state.in_flight.count() < self.sending.max_in_flight;
         self.shared
             .accumulator()
             .update_broker_readiness(broker, is_ready, now);
+
         let Some(connection) = state.connection.clone() else {
             if !state.connecting {
                 state.connecting = true;
@@ -265,6 +281,7 @@ impl Sender {
             }
             return false;
         };
+
         if state.in_flight.count() >= self.sending.max_in_flight {
             return false;
         }
@@ -272,7 +289,8 @@ impl Sender {
             *next = earliest_deadline(*next, Some(until));
             return false;
         }
-        let producer = match &self.identity {
+
+        let producer = match &self.producer_id {
             ProducerIdState::NotWanted => self
                 .shared
                 .accumulator()
@@ -282,18 +300,19 @@ impl Sender {
             ProducerIdState::Known(producer) => Some(*producer),
             ProducerIdState::Wanted { .. } | ProducerIdState::Requested { .. } => return false,
         };
-        let (metadata, max_size) = (&*self.metadata, self.sending.max_request_size);
-        let terms = DrainParams {
-            metadata,
-            max_size,
+
+        let params = DrainParams {
+            metadata: &self.metadata,
+            max_size: self.sending.max_request_size,
             now,
             producer,
             backoff: &self.backoff,
         };
-        let batches = self.shared.accumulator().drain(broker, partitions, &terms);
+        let batches = self.shared.accumulator().drain(broker, partitions, &params);
         if batches.is_empty() {
             return false;
         }
+
         let sealed = self.seal(batches);
         if !sealed.is_empty() {
             self.send(broker, &connection, sealed);
@@ -328,11 +347,12 @@ impl Sender {
         sealed
     }
 
+    /// Starts a Produce request with these sealed batches, and adds it to those in flight.
     fn send(&mut self, broker: i32, connection: &Connection, batches: Vec<Batch>) {
         // Use the same metadata snapshot that the sequence numbers were assigned with.
         let metadata = Arc::clone(&self.metadata);
-        let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
-        let mut names = HashMap::new();
+        let id_of = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
+
         let mut topics: BTreeMap<&str, Vec<PartitionProduceData>> = BTreeMap::new();
         for batch in &batches {
             let data = PartitionProduceData {
@@ -345,22 +365,25 @@ impl Sender {
                 .or_default()
                 .push(data);
         }
-        let known_by_id = topics.keys().all(|topic| !id(topic).is_zero());
-        let transactions = self
+
+        let known_by_id = topics.keys().all(|topic| !id_of(topic).is_zero());
+        let transaction = self
             .shared
             .accumulator()
             .transactions
             .as_ref()
-            .map(|it| (it.id().to_string(), it.is_transaction_v2()));
-        let max = match transactions {
+            .map(|state| (state.id().to_string(), state.is_transaction_v2()));
+        let max_version = match transaction {
             // A later version would add the partitions to the transaction implicitly.
             Some((_, false)) => MAX_PRODUCE_VERSION_FOR_TXN_V1,
             _ if known_by_id => i16::MAX,
             _ => MAX_TOPIC_NAME_VERSION,
         };
-        let version = connection.version_up_to::<ProduceRequest>(max);
+        let version = connection.version_up_to::<ProduceRequest>(max_version);
+
+        let mut names = HashMap::new();
         let topic_data = topics.into_iter().map(|(name, partition_data)| {
-            let topic_id = id(name);
+            let topic_id = id_of(name);
             if !topic_id.is_zero() {
                 names.insert(topic_id, name.to_owned());
             }
@@ -372,22 +395,25 @@ impl Sender {
             }
         });
         let request = ProduceRequest {
-            transactional_id: transactions.map(|(id, _)| id),
+            transactional_id: transaction.map(|(id, _)| id),
             acks: self.sending.acks,
             timeout_ms: i32::try_from(self.cluster.request_timeout().as_millis())
                 .unwrap_or(i32::MAX),
             topic_data: topic_data.collect(),
             ..Default::default()
         };
-        let has_answer = self.sending.acks != 0;
+
+        let expects_response = self.sending.acks != 0;
         let pending = version.and_then(|version| {
             connection.start_at(
                 &request,
                 version,
                 self.cluster.request_timeout(),
-                has_answer,
+                expects_response,
             )
         });
+
+        // A request that could not be started is queued too, and completes with its error.
         let sent = SentBatches {
             batches,
             expired: Vec::new(),
@@ -402,87 +428,104 @@ impl Sender {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Connected { broker, outcome } => {
-                let state = self.brokers.entry(broker).or_default();
-                state.connecting = false;
-                match outcome {
-                    Ok(connection) => {
-                        state.connection = Some(connection);
-                        state.connect_timer.reset();
-                    }
-                    Err(error) => {
-                        tracing::debug!(broker, %error, "cannot connect");
-                        state.connect_timer.failed(&error);
-                        self.refresh_wanted = true;
-                        self.on_cluster_unreachable(error);
-                    }
-                }
-            }
+            Event::Connected { broker, outcome } => self.on_connected(broker, outcome),
             Event::ProducerId(Ok(producer)) => {
-                self.identity = ProducerIdState::Known(producer);
+                self.producer_id = ProducerIdState::Known(producer);
                 self.producer_id_timer.reset();
             }
-            Event::ProducerId(Err(error)) => {
-                let failures = if let ProducerIdState::Requested { failures } = self.identity {
-                    failures
-                } else {
-                    0
-                };
-                if error.recovery().is_retriable() {
-                    self.producer_id_timer.failed(&error);
-                    self.shared.set_last_error(error);
-                    let after = Instant::now() + self.backoff.pause(failures);
-                    self.identity = ProducerIdState::Wanted {
-                        after: Some(after),
-                        failures: failures + 1,
-                    };
-                } else {
-                    self.fail_all(&error);
-                    self.identity = ProducerIdState::Wanted {
-                        after: Some(Instant::now() + self.backoff.pause(failures)),
-                        failures: failures + 1,
-                    };
-                }
-            }
+            Event::ProducerId(Err(error)) => self.on_producer_id_error(error),
             Event::Coordinated {
                 job,
-                answer,
-                raises_epochs,
+                response,
+                bumps_epochs,
             } => {
-                if let JobResponse::NoCoordinator(error) | JobResponse::Failed(error) = &answer {
-                    tracing::debug!(%error, "a transaction's request failed");
-                    self.shared.set_last_error(error.clone());
-                }
-                let (kind, key) = job.coordinator();
-                let key = key.to_owned();
-                let mut accumulator = self.shared.accumulator();
-                let Some(transactions) = &mut accumulator.transactions else {
-                    return;
-                };
-                let follow_up = transactions.answered(*job, answer, raises_epochs, Instant::now());
-                if follow_up.reset_sequences {
-                    accumulator.reset_sequences();
-                }
-                drop(accumulator);
-                if follow_up.find_coordinator {
-                    self.cluster.forget_coordinator(kind, &key);
-                }
+                self.on_coordinator_response(*job, response, bumps_epochs);
             }
-            Event::Refreshed(outcome) => {
-                self.refreshing = false;
-                self.refreshed = Instant::now();
-                match outcome {
-                    Ok(()) => self.refresh_failures = 0,
-                    Err(error) => {
-                        self.refresh_wanted = true;
-                        self.refresh_failures += 1;
-                        self.on_cluster_unreachable(error);
-                    }
-                }
-                // Back off after a success too, to avoid a busy loop during leader elections.
-                self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
+            Event::Refreshed(outcome) => self.on_refreshed(outcome),
+        }
+    }
+
+    fn on_connected(&mut self, broker: i32, outcome: Result<Connection, ClientError>) {
+        let state = self.brokers.entry(broker).or_default();
+        state.connecting = false;
+
+        match outcome {
+            Ok(connection) => {
+                state.connection = Some(connection);
+                state.connect_timer.reset();
+            }
+            Err(error) => {
+                tracing::debug!(broker, %error, "cannot connect");
+                state.connect_timer.failed(&error);
+                self.refresh_wanted = true;
+                self.on_cluster_unreachable(error);
             }
         }
+    }
+
+    /// Schedules another InitProducerId. An error that is not retriable fails the queued batches.
+    fn on_producer_id_error(&mut self, error: ClientError) {
+        let failures = match self.producer_id {
+            ProducerIdState::Requested { failures } => failures,
+            _ => 0,
+        };
+
+        if error.recovery().is_retriable() {
+            self.producer_id_timer.failed(&error);
+            self.shared.set_last_error(error);
+        } else {
+            self.fail_all(&error);
+        }
+
+        self.producer_id = ProducerIdState::Wanted {
+            after: Some(Instant::now() + self.backoff.pause(failures)),
+            failures: failures + 1,
+        };
+    }
+
+    fn on_coordinator_response(
+        &mut self,
+        job: Job,
+        response: JobResponse,
+        bumps_epochs: Option<bool>,
+    ) {
+        if let JobResponse::NoCoordinator(error) | JobResponse::Failed(error) = &response {
+            tracing::debug!(%error, "a transaction's request failed");
+            self.shared.set_last_error(error.clone());
+        }
+        let (kind, key) = job.coordinator();
+        let key = key.to_owned();
+
+        let mut accumulator = self.shared.accumulator();
+        let Some(transactions) = &mut accumulator.transactions else {
+            return;
+        };
+        let follow_up = transactions.answered(job, response, bumps_epochs, Instant::now());
+        if follow_up.reset_sequences {
+            accumulator.reset_sequences();
+        }
+        drop(accumulator);
+
+        if follow_up.find_coordinator {
+            self.cluster.forget_coordinator(kind, &key);
+        }
+    }
+
+    fn on_refreshed(&mut self, outcome: Result<(), ClientError>) {
+        self.refreshing = false;
+        self.refreshed = Instant::now();
+
+        match outcome {
+            Ok(()) => self.refresh_failures = 0,
+            Err(error) => {
+                self.refresh_wanted = true;
+                self.refresh_failures += 1;
+                self.on_cluster_unreachable(error);
+            }
+        }
+
+        // Back off after a success too, to avoid a busy loop during leader elections.
+        self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
     }
 
     /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
@@ -501,43 +544,36 @@ impl Sender {
         if accumulator.transactions.is_none() {
             return;
         }
-        let unknown = !accumulator.resolve_sequences().is_empty();
+
+        let has_unknown_outcomes = !accumulator.resolve_sequences().is_empty();
         let Some(transactions) = &mut accumulator.transactions else {
             return;
         };
-        if unknown {
+        if has_unknown_outcomes {
             transactions.deliveries_unknown();
         }
-        let mut lost = Vec::new();
-        if let Some(error) = transactions
+
+        let error_for_all = transactions
             .fatal_error()
             .cloned()
-            .or_else(|| transactions.leave_authorization_error())
-        {
-            lost.extend(
-                accumulator
-                    .take_all()
-                    .into_iter()
-                    .map(|batch| (batch, error.clone())),
-            );
-        } else if let Some(error) = transactions.error_for_unsent() {
-            lost.extend(
-                accumulator
-                    .take_unsent()
-                    .into_iter()
-                    .map(|batch| (batch, error.clone())),
-            );
-        }
-        for (batch, error) in lost {
-            accumulator.finish(
-                batch,
-                Outcome::Failed {
-                    error,
+            .or_else(|| transactions.leave_authorization_error());
+        let fails_all = error_for_all.is_some();
+        if let Some(error) = error_for_all.or_else(|| transactions.error_for_unsent()) {
+            let batches = if fails_all {
+                accumulator.take_all()
+            } else {
+                accumulator.take_unsent()
+            };
+            for batch in batches {
+                let outcome = Outcome::Failed {
+                    error: error.clone(),
                     record_errors: Vec::new(),
-                },
-                &mut self.due,
-            );
+                };
+                accumulator.finish(batch, outcome, &mut self.due);
+            }
         }
+
+        // An expired batch has left the accumulator, but its request may still be in flight.
         let under_way = !accumulator.is_empty()
             || self
                 .brokers
@@ -549,14 +585,15 @@ impl Sender {
             .and_then(|transactions| transactions.next_job(under_way, now, next));
         drop(accumulator);
         self.report();
+
         if let Some(job) = job {
             let cluster = self.cluster.clone();
             self.tasks.spawn(async move {
-                let (answer, raises_epochs) = coordination::send_job(&cluster, &job).await;
+                let (response, bumps_epochs) = coordination::send_job(&cluster, &job).await;
                 Event::Coordinated {
                     job: Box::new(job),
-                    answer,
-                    raises_epochs,
+                    response,
+                    bumps_epochs,
                 }
             });
         }
@@ -564,12 +601,13 @@ impl Sender {
 
     /// Requests a producer id or bumps the epoch, if needed.
     fn ensure_producer_id(&mut self, now: Instant, next: &mut Option<Instant>) {
-        if let ProducerIdState::Known(producer) = self.identity {
+        if let ProducerIdState::Known(producer) = self.producer_id {
             let unresolved = self.shared.accumulator().resolve_sequences();
-            self.rewrite.extend(unresolved);
-            if !self.rewrite.is_empty() {
+            self.needs_epoch_bump.extend(unresolved);
+            if !self.needs_epoch_bump.is_empty() {
                 if producer.epoch == i16::MAX {
-                    self.identity = ProducerIdState::Wanted {
+                    // The epochs are exhausted, so the producer needs a new id.
+                    self.producer_id = ProducerIdState::Wanted {
                         after: None,
                         failures: 0,
                     };
@@ -578,26 +616,29 @@ impl Sender {
                         id: producer.id,
                         epoch: producer.epoch + 1,
                     };
-                    self.take_epoch(bumped);
+                    self.bump_epoch(bumped);
                 }
             }
         }
-        if let ProducerIdState::Wanted { after, failures } = self.identity {
+
+        if let ProducerIdState::Wanted { after, failures } = self.producer_id {
             if let Some(after) = after.filter(|after| *after > now) {
                 *next = earliest_deadline(*next, Some(after));
                 return;
             }
-            self.identity = ProducerIdState::Requested { failures };
+
+            self.producer_id = ProducerIdState::Requested { failures };
             let cluster = self.cluster.clone();
             self.tasks
                 .spawn(async move { Event::ProducerId(init_producer_id(&cluster).await) });
         }
     }
 
-    fn take_epoch(&mut self, producer: ProducerIdAndEpoch) {
-        self.identity = ProducerIdState::Known(producer);
+    /// Switches to a bumped epoch, and restarts the sequences of the partitions that needed it.
+    fn bump_epoch(&mut self, producer: ProducerIdAndEpoch) {
+        self.producer_id = ProducerIdState::Known(producer);
         let mut accumulator = self.shared.accumulator();
-        for topic_partition in std::mem::take(&mut self.rewrite) {
+        for topic_partition in std::mem::take(&mut self.needs_epoch_bump) {
             if let Some(sequences) = accumulator.sequences(&topic_partition) {
                 sequences.start_at_zero(producer);
             }
@@ -609,6 +650,7 @@ impl Sender {
         if self.refreshing {
             return;
         }
+
         let due = if self.refresh_wanted {
             self.refresh_after
         } else {
@@ -618,6 +660,7 @@ impl Sender {
             *next = earliest_deadline(*next, Some(due));
             return;
         }
+
         let (topics, idle) = self
             .shared
             .accumulator()
@@ -627,20 +670,19 @@ impl Sender {
             // auto-create it after a deletion.
             self.cluster.forget_topic(&topic);
         }
+
         self.refresh_wanted = false;
         self.refreshed = now;
         if topics.is_empty() {
             return;
         }
+
         self.refreshing = true;
-        let (cluster, auto_create) = (self.cluster.clone(), self.sending.auto_create);
+        let cluster = self.cluster.clone();
+        let auto_create = self.sending.auto_create;
         self.tasks.spawn(async move {
-            Event::Refreshed(
-                cluster
-                    .refresh(Topics::Named(&topics), auto_create)
-                    .await
-                    .map(drop),
-            )
+            let outcome = cluster.refresh(Topics::Named(&topics), auto_create).await;
+            Event::Refreshed(outcome.map(drop))
         });
     }
 }
@@ -648,14 +690,15 @@ impl Sender {
 /// Waits for any broker's oldest request to complete, then returns all completed requests.
 async fn next_responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches, Response)> {
     poll_fn(|context| {
-        let mut ended = Vec::new();
+        let mut completed = Vec::new();
         for broker in brokers.values_mut() {
-            ended.extend(std::iter::from_fn(|| broker.in_flight.poll_oldest(context)));
+            completed.extend(std::iter::from_fn(|| broker.in_flight.poll_oldest(context)));
         }
-        if ended.is_empty() {
+
+        if completed.is_empty() {
             Poll::Pending
         } else {
-            Poll::Ready(ended)
+            Poll::Ready(completed)
         }
     })
     .await

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::batch::{BatchBuilder, BatchView};
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, BatchView};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 use tokio::time::Instant;
@@ -17,33 +17,32 @@ use super::{Sender, earliest_deadline};
 use crate::conn::RequestError;
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
-use crate::producer::Shared;
 use crate::producer::batch::{Batch, Outcome};
 use crate::producer::sequences::ErrorAction;
 use crate::retry::{Recovery, RetryTimer, recovery};
 
 impl Sender {
-    pub(super) fn answered(
-        &mut self,
-        SentBatches {
+    /// Handles the response to a Produce request, or the request's error, for each of its batches.
+    pub(super) fn on_produce_response(&mut self, sent: SentBatches, response: Response) {
+        let SentBatches {
             batches,
             expired,
             names,
-        }: SentBatches,
-        response: Response,
-    ) {
+        } = sent;
         {
             let mut accumulator = self.shared.accumulator();
-            for partition in batches
-                .iter()
-                .map(|batch| &batch.topic_partition)
-                .chain(expired.iter().map(|(partition, _)| partition))
-            {
+            for batch in &batches {
+                accumulator.end_in_flight(&batch.topic_partition);
+            }
+            for (partition, _) in &expired {
                 accumulator.end_in_flight(partition);
             }
         }
+
+        // Collect the result of each partition. One without a result gets `fallback_code`.
         let mut answers: HashMap<TopicPartition, (Uuid, PartitionProduceResponse)> = HashMap::new();
-        let otherwise = match response.map_err(ClientError::from) {
+        let fallback_code = match response.map_err(ClientError::from) {
+            // With `acks=0` the broker sends no response, so a written request counts as delivered.
             Ok(_) if self.sending.acks == 0 => {
                 let delivered = PartitionProduceResponse {
                     base_offset: -1,
@@ -68,6 +67,7 @@ impl Sender {
                         rack: node.rack,
                     });
                 }
+
                 for topic in response.responses {
                     let name = names.get(&topic.topic_id).cloned().unwrap_or(topic.name);
                     for partition in topic.partition_responses {
@@ -77,22 +77,12 @@ impl Sender {
                         );
                     }
                 }
+
                 // The response does not contain a partition that was in the request.
                 ErrorCode::UnknownServerError
             }
             Err(error) => {
-                let code = match &error {
-                    ClientError::Request(RequestError::TimedOut { .. }) => {
-                        ErrorCode::RequestTimedOut
-                    }
-                    ClientError::Request(RequestError::Disconnected { .. }) => {
-                        ErrorCode::NetworkException
-                    }
-                    ClientError::Request(error) if error.is_unsupported_version() => {
-                        ErrorCode::UnsupportedVersion
-                    }
-                    _ => ErrorCode::UnknownServerError,
-                };
+                let code = request_error_code(&error);
                 tracing::debug!(%error, "a produce request failed");
                 RetryTimer::default().failed(&error);
                 self.shared.set_last_error(error);
@@ -101,10 +91,11 @@ impl Sender {
                 code
             }
         };
+
         for batch in batches {
             let missing = || PartitionProduceResponse {
                 index: batch.topic_partition.partition,
-                error_code: otherwise.code(),
+                error_code: fallback_code.code(),
                 base_offset: -1,
                 log_append_time_ms: -1,
                 log_start_offset: -1,
@@ -113,7 +104,7 @@ impl Sender {
             let (topic_id, answer) = answers
                 .remove(&batch.topic_partition)
                 .unwrap_or_else(|| (Uuid::ZERO, missing()));
-            self.settle(batch, topic_id, answer);
+            self.on_partition_response(batch, topic_id, answer);
         }
     }
 
@@ -127,69 +118,42 @@ impl Sender {
     }
 
     /// Completes, retries or fails a batch. `topic_id` is zero if the response has none.
-    fn settle(&mut self, mut batch: Batch, topic_id: Uuid, answer: PartitionProduceResponse) {
+    fn on_partition_response(
+        &mut self,
+        mut batch: Batch,
+        topic_id: Uuid,
+        answer: PartitionProduceResponse,
+    ) {
         let code = ErrorCode::from_code(answer.error_code);
         if code == ErrorCode::None || code == ErrorCode::DuplicateSequenceNumber {
-            // For a duplicate batch, the leader may no longer know the offset.
-            let base_offset =
-                (code == ErrorCode::None && answer.base_offset >= 0).then_some(answer.base_offset);
-            let log_append_time =
-                (answer.log_append_time_ms >= 0).then_some(answer.log_append_time_ms);
-            let mut accumulator = self.shared.accumulator();
-            if let Some(sequences) = accumulator.sequences(&batch.topic_partition) {
-                sequences.acknowledged(batch.id, base_offset.unwrap_or(-1));
-            }
-            accumulator.finish(
-                batch,
-                Outcome::Delivered {
-                    base_offset,
-                    log_append_time,
-                },
-                &mut self.due,
-            );
-            drop(accumulator);
-            return self.report();
+            return self.complete_delivered(batch, code, &answer);
         }
+
         batch.may_be_stored |= !proves_not_appended(code);
         if code == ErrorCode::MessageTooLarge && batch.record_count > 1 {
             match self.split(&batch) {
-                Ok(parts) => {
-                    let mut accumulator = self.shared.accumulator();
-                    accumulator.reset_compression_ratio(&batch.topic_partition.topic);
-                    let results = distribute_callbacks(&mut batch, parts);
-                    let outcome = Outcome::Split(
-                        results
-                            .iter()
-                            .map(|(first, part)| (*first, Arc::clone(&part.result)))
-                            .collect(),
-                    );
-                    accumulator.replace(
-                        batch.id,
-                        &batch.topic_partition,
-                        results.into_iter().map(|(_, part)| part).collect(),
-                    );
-                    drop(accumulator);
-                    batch.complete(outcome);
-                    return;
-                }
+                Ok(parts) => return self.replace_with_parts(batch, parts),
                 Err(error) => tracing::warn!(%error, "failed to split an oversized batch"),
             }
         }
-        let what = recovery(code);
-        if what == Recovery::RefreshMetadata {
+
+        let recovery = recovery(code);
+        if recovery == Recovery::RefreshMetadata {
+            // If the response names the new leader, no Metadata request is needed (KIP-951).
             let leader = &answer.current_leader;
-            let told = self.cluster.apply_leader_hint(
+            let hint_applied = self.cluster.apply_leader_hint(
                 &batch.topic_partition,
                 topic_id,
                 leader.leader_id,
                 leader.leader_epoch,
             );
-            self.refresh_wanted |= !told;
+            self.refresh_wanted |= !hint_applied;
         }
+
         let in_time = batch.created.elapsed() < self.sending.delivery_timeout;
         let attempts_left = batch.attempts < self.sending.retries;
-        let otherwise = what.is_retriable();
-        let verdict = {
+        let retriable = recovery.is_retriable();
+        let action = {
             let mut accumulator = self.shared.accumulator();
             let transactional = accumulator.transactions.is_some();
             match accumulator.sequences(&batch.topic_partition) {
@@ -197,47 +161,30 @@ impl Sender {
                     batch.id,
                     code,
                     answer.log_start_offset,
-                    otherwise,
+                    retriable,
                     transactional,
                 ),
-                None if otherwise => ErrorAction::Retry,
+                None if retriable => ErrorAction::Retry,
                 None => ErrorAction::Fail,
             }
         };
-        if verdict == ErrorAction::Abandon {
+
+        if action == ErrorAction::Abandon {
             let message = format!(
                 "{} record(s) for {} may or may not be stored: their request got no response, and \
                  an older record has failed",
                 batch.record_count, batch.topic_partition
             );
-            return self.fail(
-                batch,
-                ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into(),
-                Vec::new(),
-            );
+            let error = ApiError::new(ErrorCode::RequestTimedOut, Some(message));
+            return self.fail(batch, error.into(), Vec::new());
         }
+
         let error = ClientError::Api(ApiError::new(code, answer.error_message));
-        if verdict != ErrorAction::Fail && in_time && attempts_left {
-            tracing::debug!(partition = %batch.topic_partition, %error, attempts = batch.attempts, "retrying a batch");
-            if verdict == ErrorAction::RetryWithNewEpoch {
-                self.rewrite.insert(batch.topic_partition.clone());
-            }
-            batch.retry_timer.failed(&error);
-            self.shared.set_last_error(error);
-            batch.attempts += 1;
-            let mut accumulator = self.shared.accumulator();
-            if verdict == ErrorAction::RetryFromZero
-                && let Some(producer) = accumulator
-                    .transactions
-                    .as_ref()
-                    .and_then(|transactions| transactions.producer())
-                && let Some(sequences) = accumulator.sequences(&batch.topic_partition)
-            {
-                sequences.start_at_zero(producer);
-            }
-            accumulator.requeue(batch);
-            return;
+        if action != ErrorAction::Fail && in_time && attempts_left {
+            return self.retry(batch, error, action);
         }
+
+        // After these errors the producer accepts no more records.
         if matches!(
             code,
             ErrorCode::ClusterAuthorizationFailed
@@ -249,12 +196,82 @@ impl Sender {
                 .fatal
                 .get_or_insert_with(|| error.clone());
         }
+
         let record_errors = answer
             .record_errors
             .into_iter()
-            .map(|it| (it.batch_index, it.batch_index_error_message))
+            .map(|record| (record.batch_index, record.batch_index_error_message))
             .collect();
         self.fail(batch, error, record_errors);
+    }
+
+    /// Completes a batch that the leader has appended, in this attempt or an earlier one.
+    fn complete_delivered(
+        &mut self,
+        batch: Batch,
+        code: ErrorCode,
+        answer: &PartitionProduceResponse,
+    ) {
+        // For a duplicate batch, the leader may no longer know the offset.
+        let base_offset =
+            (code == ErrorCode::None && answer.base_offset >= 0).then_some(answer.base_offset);
+        let log_append_time = (answer.log_append_time_ms >= 0).then_some(answer.log_append_time_ms);
+        let outcome = Outcome::Delivered {
+            base_offset,
+            log_append_time,
+        };
+
+        let mut accumulator = self.shared.accumulator();
+        if let Some(sequences) = accumulator.sequences(&batch.topic_partition) {
+            sequences.acknowledged(batch.id, base_offset.unwrap_or(-1));
+        }
+        accumulator.finish(batch, outcome, &mut self.due);
+        drop(accumulator);
+
+        self.report();
+    }
+
+    /// Queues the parts of a batch that was too large, and points its deliveries to their results.
+    fn replace_with_parts(&mut self, mut batch: Batch, parts: Vec<Batch>) {
+        let mut accumulator = self.shared.accumulator();
+        accumulator.reset_compression_ratio(&batch.topic_partition.topic);
+
+        let placed = distribute_callbacks(&mut batch, parts);
+        let results = placed
+            .iter()
+            .map(|(first, part)| (*first, Arc::clone(&part.result)))
+            .collect();
+        let parts = placed.into_iter().map(|(_, part)| part).collect();
+        accumulator.replace(batch.id, &batch.topic_partition, parts);
+        drop(accumulator);
+
+        batch.complete(Outcome::Split(results));
+    }
+
+    /// Puts a batch back into its queue after a failed attempt.
+    fn retry(&mut self, mut batch: Batch, error: ClientError, action: ErrorAction) {
+        tracing::debug!(
+            partition = %batch.topic_partition,
+            %error,
+            attempts = batch.attempts,
+            "retrying a batch"
+        );
+        if action == ErrorAction::RetryWithNewEpoch {
+            self.needs_epoch_bump.insert(batch.topic_partition.clone());
+        }
+        batch.retry_timer.failed(&error);
+        self.shared.set_last_error(error);
+        batch.attempts += 1;
+
+        let mut accumulator = self.shared.accumulator();
+        if action == ErrorAction::RetryFromZero
+            && let Some(transactions) = &accumulator.transactions
+            && let Some(producer) = transactions.producer()
+            && let Some(sequences) = accumulator.sequences(&batch.topic_partition)
+        {
+            sequences.start_at_zero(producer);
+        }
+        accumulator.requeue(batch);
     }
 
     /// Passes the results that are due to their callbacks.
@@ -264,6 +281,7 @@ impl Sender {
         }
     }
 
+    /// Fails a batch permanently, and with it the open transaction.
     pub(super) fn fail(
         &mut self,
         batch: Batch,
@@ -275,6 +293,7 @@ impl Sender {
             if let Some(transactions) = &mut accumulator.transactions {
                 transactions.delivery_failed(&error);
             }
+
             let is_transactional = accumulator.transactions.is_some();
             // Both sequence updates are no-ops for a batch that was never assigned a sequence.
             match accumulator.sequences(&batch.topic_partition) {
@@ -284,19 +303,19 @@ impl Sender {
                 Some(sequences) => sequences.given_up(batch.id),
                 None => {}
             }
-            accumulator.finish(
-                batch,
-                Outcome::Failed {
-                    error,
-                    record_errors,
-                },
-                &mut self.due,
-            );
+
+            let outcome = Outcome::Failed {
+                error,
+                record_errors,
+            };
+            accumulator.finish(batch, outcome, &mut self.due);
         }
+
         self.report();
     }
 
-    /// Fails the queued batches. As in Java, a denied producer id is not fatal: an ACL may follow.
+    /// Fails the queued batches. As in the Java client, being denied a producer id is not fatal,
+    /// because the missing ACL may be added later.
     pub(super) fn fail_all(&mut self, error: &ClientError) {
         let batches = {
             let mut accumulator = self.shared.accumulator();
@@ -305,6 +324,7 @@ impl Sender {
             }
             accumulator.take_all()
         };
+
         for batch in batches {
             self.fail(batch, error.clone(), Vec::new());
         }
@@ -313,17 +333,7 @@ impl Sender {
     /// Fails the batches that were not delivered in time.
     pub(super) fn expire(&mut self, now: Instant, next: &mut Option<Instant>) {
         let timeout = self.sending.delivery_timeout;
-        let too_late = |shared: &Shared, count: i32, partition: &TopicPartition| {
-            let cause = shared
-                .last_error()
-                .map_or(String::new(), |error| format!(" ({error})"));
-            let message = format!(
-                "Expiring {count} record(s) for {partition}:{} ms has passed since batch \
-                 creation{cause}",
-                timeout.as_millis()
-            );
-            ClientError::from(ApiError::new(ErrorCode::RequestTimedOut, Some(message)))
-        };
+
         let mut expired = Vec::new();
         for broker in self.brokers.values_mut() {
             let is_late = |batch: &Batch| {
@@ -333,36 +343,51 @@ impl Sender {
             };
             broker.in_flight.take_expired(is_late, &mut expired);
         }
+
+        // These batches are in flight, so the broker may still append them.
         for batch in &mut expired {
             batch.may_be_stored = true;
         }
         self.note_unanswered(&expired);
+
         expired.extend(self.shared.accumulator().expired(now, timeout, next));
         for batch in expired {
-            let error = too_late(&self.shared, batch.record_count, &batch.topic_partition);
+            let error = self.expiry_error(&batch);
             self.fail(batch, error, Vec::new());
         }
+    }
+
+    fn expiry_error(&self, batch: &Batch) -> ClientError {
+        let cause = self
+            .shared
+            .last_error()
+            .map_or(String::new(), |error| format!(" ({error})"));
+        let message = format!(
+            "Expiring {} record(s) for {}:{} ms has passed since batch creation{cause}",
+            batch.record_count,
+            batch.topic_partition,
+            self.sending.delivery_timeout.as_millis()
+        );
+        ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into()
     }
 
     /// Splits a batch that the broker rejected as too large. Parts are capped at the batch size,
     /// and at half the original size if they have sequence numbers. Without sequences, an accepted
     /// half could overtake a rejected half.
-    fn split(
-        &mut self,
-        batch: &Batch,
-    ) -> Result<Vec<Batch>, ottla_wire::protocol::batch::BatchError> {
-        let gathering = &self.shared.gathering;
-        let limit = if gathering.idempotent {
-            gathering.batch_size.min(batch.estimated_size() / 2)
+    fn split(&mut self, batch: &Batch) -> Result<Vec<Batch>, BatchError> {
+        let batching = &self.shared.batching;
+        let limit = if batching.idempotent {
+            batching.batch_size.min(batch.estimated_size() / 2)
         } else {
-            gathering.batch_size
+            batching.batch_size
         };
+
         let bytes = batch.bytes();
         let view = BatchView::parse(&bytes)?;
         let transactional = self.shared.accumulator().transactions.is_some();
-        let new = || {
-            let builder = BatchBuilder::new(gathering.compression)
-                .compression_level(gathering.compression_level);
+        let new_builder = || {
+            let builder = BatchBuilder::new(batching.compression)
+                .compression_level(batching.compression_level);
             // The builder requires a producer id. `stamp` replaces this placeholder.
             if transactional {
                 builder.transactional(true).producer(0, 0, 0)
@@ -370,23 +395,26 @@ impl Sender {
                 builder
             }
         };
+
         let mut builders = Vec::new();
-        let mut builder = new();
+        let mut builder = new_builder();
         for record in view.records_shared(&bytes) {
             let record = record?;
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            let key = record.key.as_deref();
+            let value = record.value.as_deref();
             if !builder.has_room_for(limit, record.timestamp, key, value, &record.headers) {
-                builders.push(std::mem::replace(&mut builder, new()));
+                builders.push(std::mem::replace(&mut builder, new_builder()));
             }
             builder.append(record.timestamp, key, value, &record.headers)?;
         }
         builders.push(builder);
+
         if builders.len() == 1 {
             // The batch did not become smaller, so each record gets a batch of its own.
             builders.clear();
             for record in view.records_shared(&bytes) {
                 let record = record?;
-                let mut builder = new();
+                let mut builder = new_builder();
                 builder.append(
                     record.timestamp,
                     record.key.as_deref(),
@@ -396,10 +424,23 @@ impl Sender {
                 builders.push(builder);
             }
         }
+
         builders
             .into_iter()
             .map(|builder| Batch::part(self.shared.accumulator().new_batch_id(), batch, builder))
             .collect()
+    }
+}
+
+/// Returns the error code for the batches of a request that got no response.
+fn request_error_code(error: &ClientError) -> ErrorCode {
+    match error {
+        ClientError::Request(RequestError::TimedOut { .. }) => ErrorCode::RequestTimedOut,
+        ClientError::Request(RequestError::Disconnected { .. }) => ErrorCode::NetworkException,
+        ClientError::Request(error) if error.is_unsupported_version() => {
+            ErrorCode::UnsupportedVersion
+        }
+        _ => ErrorCode::UnknownServerError,
     }
 }
 
@@ -419,6 +460,7 @@ fn distribute_callbacks(batch: &mut Batch, parts: Vec<Batch>) -> Vec<(u32, Batch
         placed.push((first, part));
         first += count;
     }
+
     for (index, timestamp, callback) in std::mem::take(&mut batch.callbacks) {
         let at = placed
             .partition_point(|(first, _)| *first <= index)

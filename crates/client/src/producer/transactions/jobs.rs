@@ -95,7 +95,9 @@ pub(in crate::producer) struct Job {
     pub(in crate::producer) producer: Option<ProducerIdAndEpoch>,
     pub(in crate::producer) version_2: bool,
     pub(super) done: Arc<Completion>,
+    /// The position among jobs of equal priority.
     pub(super) order: u64,
+    /// The end of the backoff, if the job is being retried.
     pub(super) not_before: Option<Instant>,
     pub(super) retry_timer: RetryTimer,
 }

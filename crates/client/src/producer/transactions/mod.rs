@@ -117,8 +117,11 @@ pub(super) struct Transactions {
     version_2: bool,
     features_epoch: i64,
     coordinator_bumps_epochs: bool,
+    /// Partitions with records, for which no AddPartitionsToTxn is queued yet.
     new_partitions: BTreeSet<TopicPartition>,
+    /// Partitions whose AddPartitionsToTxn is queued or in flight.
     pending_partitions: BTreeSet<TopicPartition>,
+    /// Partitions that belong to the transaction.
     partitions: BTreeSet<TopicPartition>,
     jobs: Vec<Job>,
     next_order: u64,
@@ -194,11 +197,14 @@ impl Transactions {
 
     fn move_to(&mut self, next: State) -> Result<(), ClientError> {
         if !self.state.can_transition_to(next) {
-            let (id, from, to) = (&self.id, self.state.name(), next.name());
+            let id = &self.id;
+            let from = self.state.name();
+            let to = next.name();
             return Err(invalid_state_error(format!(
                 "TransactionalId {id}: Invalid transition attempted from state {from} to state {to}"
             )));
         }
+
         tracing::debug!(
             from = self.state.name(),
             to = next.name(),
@@ -233,6 +239,8 @@ impl Transactions {
         }
     }
 
+    /// Starts an operation with `begin`, unless this call repeats one that timed out or was
+    /// cancelled. In that case it returns the completion of the earlier call.
     fn in_transition(
         &mut self,
         state: State,
@@ -245,6 +253,7 @@ impl Transactions {
         {
             return Ok(Arc::clone(&transition.done));
         }
+
         self.check_transition(operation)?;
         let done = begin(self)?;
         self.transition = Some(Transition {
@@ -274,6 +283,7 @@ impl Transactions {
         self.in_transition(State::Initializing, "initTransactions", |this| {
             this.check_error()?;
             this.move_to(State::Initializing)?;
+
             let done = Arc::<Completion>::default();
             this.enqueue(
                 TxnRequest::InitProducerId { raise: false },
@@ -289,10 +299,11 @@ impl Transactions {
         if self.features_epoch >= announced.epoch {
             return;
         }
+
         self.features_epoch = announced.epoch;
-        let before = self.version_2;
+        let was_version_2 = self.version_2;
         self.version_2 = announced.level >= 2;
-        if !initializing && !before && self.version_2 {
+        if !initializing && !was_version_2 && self.version_2 {
             self.bump_epoch = true;
         }
     }
@@ -310,7 +321,7 @@ impl Transactions {
         self.in_transition(State::Committing, "commitTransaction", |this| {
             this.check_error()?;
             this.move_to(State::Committing)?;
-            Ok(this.complete(true, announced))
+            Ok(this.end_transaction(true, announced))
         })
     }
 
@@ -325,21 +336,26 @@ impl Transactions {
             this.move_to(State::Aborting)?;
             // Nothing more will be sent to these partitions.
             this.new_partitions.clear();
-            Ok(this.complete(false, announced))
+            Ok(this.end_transaction(false, announced))
         })
     }
 
-    fn complete(&mut self, commit: bool, announced: Option<ClusterTxnVersion>) -> Arc<Completion> {
+    /// Queues the EndTxn request that commits or aborts the transaction.
+    fn end_transaction(
+        &mut self,
+        commit: bool,
+        announced: Option<ClusterTxnVersion>,
+    ) -> Arc<Completion> {
         self.add_new_partitions();
         let done = Arc::<Completion>::default();
+
         // Enqueue before the version can change: a transaction must end in its original protocol.
-        self.enqueue(
-            TxnRequest::End {
-                commit,
-                version_2: self.version_2,
-            },
-            Arc::clone(&done),
-        );
+        let request = TxnRequest::End {
+            commit,
+            version_2: self.version_2,
+        };
+        self.enqueue(request, Arc::clone(&done));
+
         if let Some(announced) = announced {
             self.update_txn_version(announced, false);
         }
@@ -353,12 +369,14 @@ impl Transactions {
     ) -> Result<Arc<Completion>, ClientError> {
         self.check_transition("sendOffsetsToTransaction")?;
         self.check_error()?;
+
         if self.state != State::InTransaction {
             let state = self.state.name();
             return Err(invalid_state_error(format!(
                 "Cannot send offsets if a transaction is not in progress (currentState= {state})"
             )));
         }
+
         let done = Arc::<Completion>::default();
         if self.version_2 {
             self.started = true;
@@ -377,6 +395,7 @@ impl Transactions {
         if self.state == State::InTransaction {
             return Ok(());
         }
+
         self.check_error()?;
         self.check_transition("send")?;
         if self.producer.is_none() {
@@ -385,6 +404,7 @@ impl Transactions {
                     .to_owned(),
             ));
         }
+
         Err(invalid_state_error(format!(
             "Cannot send to a transaction while in state {}",
             self.state.name()
@@ -409,6 +429,7 @@ impl Transactions {
         self.state != State::FatalError && self.partitions.contains(partition)
     }
 
+    /// Queues an AddPartitionsToTxn request, if there are new partitions.
     fn add_new_partitions(&mut self) {
         if !self.new_partitions.is_empty() {
             self.pending_partitions.append(&mut self.new_partitions);
@@ -435,21 +456,24 @@ impl Transactions {
             .error
             .clone()
             .filter(|_| self.state == State::AbortableError)?;
-        if !matches!(
+        let is_authorization_error = matches!(
             error.code(),
             Some(
                 ErrorCode::TransactionalIdAuthorizationFailed
                     | ErrorCode::ClusterAuthorizationFailed
             )
-        ) {
+        );
+        if !is_authorization_error {
             return None;
         }
+
         for job in self.jobs.drain(..) {
             job.done.complete(Err(error.clone()));
         }
         if let Some(transition) = &self.transition {
             transition.done.complete(Err(error.clone()));
         }
+
         self.state = State::Uninitialized;
         self.error = None;
         Some(error)
@@ -465,6 +489,7 @@ impl Transactions {
         if self.in_flight {
             return None;
         }
+
         self.add_new_partitions();
         loop {
             let at = (0..self.jobs.len())
@@ -473,17 +498,18 @@ impl Transactions {
                 self.jobs.remove(at).done.complete(Err(error));
                 continue;
             }
+
             let is_end = matches!(self.jobs[at].work, TxnRequest::End { .. });
             if is_end && batches_under_way {
                 return None;
             }
-            if let Some(not_before) = self.jobs[at]
-                .not_before
-                .filter(|not_before| *not_before > now)
+            if let Some(not_before) = self.jobs[at].not_before
+                && not_before > now
             {
                 *next = Some(next.map_or(not_before, |next| next.min(not_before)));
                 return None;
             }
+
             let mut job = self.jobs.remove(at);
             if is_end && !self.started {
                 // The transaction never started on the coordinator, so complete it locally.
@@ -492,6 +518,7 @@ impl Transactions {
                 }
                 continue;
             }
+
             if !is_end {
                 job.producer = self.producer;
             }
@@ -512,9 +539,11 @@ impl Transactions {
         if self.move_to(next).is_err() {
             return true;
         }
+
         if std::mem::take(&mut self.bump_epoch) {
             self.enqueue(TxnRequest::InitProducerId { raise: true }, Arc::clone(done));
         }
+
         self.started = false;
         self.new_partitions.clear();
         self.pending_partitions.clear();
@@ -522,6 +551,8 @@ impl Transactions {
         next == State::Ready
     }
 
+    /// Returns whether an epoch bump takes an InitProducerId request. With `transaction.version` 2,
+    /// EndTxn bumps the epoch.
     fn client_bumps_epochs(&self) -> bool {
         self.coordinator_bumps_epochs && !self.version_2
     }
@@ -530,6 +561,7 @@ impl Transactions {
         self.coordinator_bumps_epochs || self.version_2
     }
 
+    /// Enters the abortable error state if possible. Returns the error for the caller.
     fn abortable(&mut self, error: ClientError) -> ClientError {
         let error = ClientError::from(TransactionError::Abortable(Box::new(error)));
         if self.state == State::Aborting {
@@ -543,14 +575,17 @@ impl Transactions {
         error
     }
 
+    /// Enters the fatal error state and fails all pending calls. Returns the error for the caller.
     fn fatal(&mut self, error: ClientError) -> ClientError {
         let error = match error {
             ClientError::Transaction(_) => error,
             error => TransactionError::Fatal(Box::new(error)).into(),
         };
         tracing::info!(%error, "the producer hit a fatal error and must be closed");
+
         self.state = State::FatalError;
         self.error = Some(error.clone());
+
         for job in self.jobs.drain(..) {
             job.done.complete(Err(error.clone()));
         }
@@ -576,6 +611,7 @@ impl Transactions {
         if self.state == State::FatalError {
             return;
         }
+
         let code = error.code();
         if let Some(
             ErrorCode::ClusterAuthorizationFailed
@@ -590,13 +626,15 @@ impl Transactions {
         } else if !error.is_of_transaction() {
             let exhausted =
                 error.recovery().is_retriable() || code == Some(ErrorCode::InvalidTxnState);
-            let error = match exhausted {
-                true => api_error(
+            let error = if exhausted {
+                api_error(
                     ErrorCode::TransactionAbortable,
                     format!("Transaction Request was aborted after exhausting retries. ({error})"),
-                ),
-                false => error.clone(),
+                )
+            } else {
+                error.clone()
             };
+
             // Without an epoch bump, a leader could mistake the next transaction's batch for a
             // duplicate of the failed batch, and acknowledge it without appending it.
             self.bump_epoch |= self.client_bumps_epochs();
@@ -606,18 +644,18 @@ impl Transactions {
 
     /// Records that the outcome of some sends is permanently unknown.
     pub(super) fn deliveries_unknown(&mut self) {
-        let what = "The client hasn't received acknowledgment for some previously sent messages \
+        let problem = "The client hasn't received acknowledgment for some previously sent messages \
                     and can no longer retry them.";
         if self.can_abort() {
             self.bump_epoch |= self.client_bumps_epochs();
             self.abortable(api_error(
                 ErrorCode::TransactionAbortable,
-                format!("{what} It is safe to abort the transaction and continue."),
+                format!("{problem} It is safe to abort the transaction and continue."),
             ));
         } else {
             self.fatal(api_error(
                 ErrorCode::UnknownServerError,
-                format!("{what} It isn't safe to continue."),
+                format!("{problem} It isn't safe to continue."),
             ));
         }
     }

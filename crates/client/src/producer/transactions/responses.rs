@@ -94,20 +94,25 @@ impl Transactions {
         now: Instant,
     ) -> FollowUp {
         self.in_flight = false;
-        if let Some(raises) = coordinator_bumps_epochs {
-            self.coordinator_bumps_epochs = raises;
+        if let Some(bumps_epochs) = coordinator_bumps_epochs {
+            self.coordinator_bumps_epochs = bumps_epochs;
         }
+
         let mut follow_up = FollowUp::default();
         if self.state == State::FatalError {
-            job.done.complete(Err(self
+            let error = self
                 .error
                 .clone()
-                .unwrap_or(ClientError::Closed("producer"))));
+                .unwrap_or(ClientError::Closed("producer"));
+            job.done.complete(Err(error));
             return follow_up;
         }
+
         if let Some(error) = answer.retriable_error() {
             job.retry_timer.failed(&error);
         }
+
+        // Each handler returns whether the caller's operation is complete.
         let outcome = match answer {
             JobResponse::NoCoordinator(error) => Err(no_coordinator(error, &job)),
             JobResponse::Failed(error) if error.recovery().is_retriable() => {
@@ -115,39 +120,41 @@ impl Transactions {
             }
             JobResponse::Failed(error) => Err(ErrorAction::Fatal(error)),
             JobResponse::InitProducerId(response) => {
-                self.initialized(&job, &response, &mut follow_up)
+                self.on_init_producer_id(&job, &response, &mut follow_up)
             }
-            JobResponse::AddPartitions(response) => self.added(response),
-            JobResponse::AddOffsets(response) => self.offsets_added(&job, &response),
+            JobResponse::AddPartitions(response) => self.on_add_partitions(response),
+            JobResponse::AddOffsets(response) => self.on_add_offsets(&job, &response),
             JobResponse::CommitOffsets(response) => {
-                return self.offsets_committed(job, response, now);
+                return self.on_offset_commit(job, response, now);
             }
-            JobResponse::End(response) => self.ended(&job, &response, &mut follow_up),
+            JobResponse::End(response) => self.on_end_txn(&job, &response, &mut follow_up),
         };
+
         match outcome {
             Ok(true) => job.done.complete(Ok(())),
             // The follow-up request will complete the call.
             Ok(false) => {}
-            Err(outcome) => self.settle(job, outcome, now, &mut follow_up),
+            Err(action) => self.on_error(job, action, now, &mut follow_up),
         }
         follow_up
     }
 
-    fn settle(
+    /// Queues the job for a retry, or fails it and enters an error state.
+    fn on_error(
         &mut self,
         mut job: Job,
-        outcome: ErrorAction,
+        action: ErrorAction,
         now: Instant,
         follow_up: &mut FollowUp,
     ) {
-        let error = match outcome {
+        let error = match action {
             ErrorAction::Retry(_) | ErrorAction::FindCoordinator => {
-                follow_up.find_coordinator = matches!(outcome, ErrorAction::FindCoordinator);
-                let pause = if let ErrorAction::Retry(Some(pause)) = outcome {
-                    pause.min(self.retry_pause)
-                } else {
-                    self.retry_pause
+                follow_up.find_coordinator = matches!(action, ErrorAction::FindCoordinator);
+                let pause = match action {
+                    ErrorAction::Retry(Some(pause)) => pause.min(self.retry_pause),
+                    _ => self.retry_pause,
                 };
+
                 job.not_before = Some(now + pause);
                 self.jobs.push(job);
                 return;
@@ -161,10 +168,11 @@ impl Transactions {
             }
             ErrorAction::AbortableIfPossible(error) => self.fatal(error),
         };
+
         job.done.complete(Err(error));
     }
 
-    fn initialized(
+    fn on_init_producer_id(
         &mut self,
         job: &Job,
         response: &InitProducerIdResponse,
@@ -186,33 +194,35 @@ impl Transactions {
             | ErrorCode::ClusterAuthorizationFailed) => Err(ErrorAction::Abortable(code.into())),
             code @ (ErrorCode::InvalidTxnState
             | ErrorCode::InvalidProducerIdMapping
-            | ErrorCode::UnknownProducerId) => Err(ErrorAction::Fatal(api_error(
-                code,
-                format!(
+            | ErrorCode::UnknownProducerId) => {
+                let message = format!(
                     "Unexpected error in InitProducerIdResponse; {}",
                     code.message()
-                ),
-            ))),
+                );
+                Err(ErrorAction::Fatal(api_error(code, message)))
+            }
             code => Err(classify(code, |text| {
                 format!("Unexpected error in InitProducerIdResponse; {text}")
             })),
         }
     }
 
-    fn added(&mut self, response: AddPartitionsToTxnResponse) -> Result<bool, ErrorAction> {
+    fn on_add_partitions(
+        &mut self,
+        response: AddPartitionsToTxnResponse,
+    ) -> Result<bool, ErrorAction> {
         let mut partitions = BTreeSet::new();
         let mut errors = Vec::new();
         let mut unauthorized = BTreeSet::new();
         for topic in response.results_by_topic_v3_and_below {
-            for it in topic.results_by_partition {
-                let partition = TopicPartition::new(topic.name.clone(), it.partition_index);
-                match ErrorCode::from_code(it.partition_error_code) {
+            for result in topic.results_by_partition {
+                let partition = TopicPartition::new(topic.name.clone(), result.partition_index);
+                match ErrorCode::from_code(result.partition_error_code) {
                     ErrorCode::None => {}
                     // The previous transaction is still completing, which is usually quick.
                     ErrorCode::ConcurrentTransactions => {
-                        return Err(ErrorAction::Retry(
-                            self.partitions.is_empty().then_some(ADD_PARTITIONS_BACKOFF),
-                        ));
+                        let pause = self.partitions.is_empty().then_some(ADD_PARTITIONS_BACKOFF);
+                        return Err(ErrorAction::Retry(pause));
                     }
                     ErrorCode::TopicAuthorizationFailed => {
                         unauthorized.insert(topic.name.clone());
@@ -223,9 +233,11 @@ impl Transactions {
                 partitions.insert(partition);
             }
         }
+
         // The requests for these partitions are finished, whether they succeeded or not.
         self.pending_partitions
             .retain(|partition| !partitions.contains(partition));
+
         if !unauthorized.is_empty() {
             let topics: Vec<String> = unauthorized.into_iter().collect();
             let message = format!("Not authorized to access topics: [{}]", topics.join(", "));
@@ -244,12 +256,13 @@ impl Transactions {
                 message,
             )));
         }
+
         self.partitions.append(&mut partitions);
         self.started = true;
         Ok(true)
     }
 
-    fn offsets_added(
+    fn on_add_offsets(
         &mut self,
         job: &Job,
         response: &AddOffsetsToTxnResponse,
@@ -258,13 +271,11 @@ impl Transactions {
             ErrorCode::None => {
                 self.started = true;
                 if let TxnRequest::AddOffsets { group, offsets } = &job.work {
-                    self.enqueue(
-                        TxnRequest::CommitOffsets {
-                            group: group.clone(),
-                            offsets: offsets.clone(),
-                        },
-                        Arc::clone(&job.done),
-                    );
+                    let request = TxnRequest::CommitOffsets {
+                        group: group.clone(),
+                        offsets: offsets.clone(),
+                    };
+                    self.enqueue(request, Arc::clone(&job.done));
                 }
                 Ok(false)
             }
@@ -275,7 +286,7 @@ impl Transactions {
         }
     }
 
-    fn offsets_committed(
+    fn on_offset_commit(
         &mut self,
         mut job: Job,
         response: TxnOffsetCommitResponse,
@@ -285,14 +296,18 @@ impl Transactions {
         let TxnRequest::CommitOffsets { offsets, .. } = &mut job.work else {
             return follow_up;
         };
-        let mut final_outcome = None;
+
+        // Committed offsets are removed from the job, so that a retry sends only the others.
+        let mut first_error = None;
         for topic in response.topics {
-            for it in topic.partitions {
-                let code = ErrorCode::from_code(it.error_code);
-                let what = match code {
+            for result in topic.partitions {
+                let code = ErrorCode::from_code(result.error_code);
+                let action = match code {
                     ErrorCode::None => {
-                        offsets
-                            .remove(&TopicPartition::new(topic.name.clone(), it.partition_index));
+                        offsets.remove(&TopicPartition::new(
+                            topic.name.clone(),
+                            result.partition_index,
+                        ));
                         continue;
                     }
                     ErrorCode::RequestTimedOut => ErrorAction::FindCoordinator,
@@ -300,33 +315,35 @@ impl Transactions {
                         ErrorAction::Abortable(code.into())
                     }
                     ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
-                        let what = "Transaction offset Commit failed due to consumer group \
-                                    metadata mismatch";
-                        ErrorAction::Abortable(api_error(
-                            code,
-                            format!("{what}: {}", code.message()),
-                        ))
+                        let message = format!(
+                            "Transaction offset Commit failed due to consumer group metadata \
+                             mismatch: {}",
+                            code.message()
+                        );
+                        ErrorAction::Abortable(api_error(code, message))
                     }
                     code => classify(code, |text| {
                         format!("Unexpected error in TxnOffsetCommitResponse: {text}")
                     }),
                 };
-                match what {
+
+                match action {
                     ErrorAction::Retry(_) => {}
                     ErrorAction::FindCoordinator => follow_up.find_coordinator = true,
-                    what => final_outcome = final_outcome.or(Some(what)),
+                    action => first_error = first_error.or(Some(action)),
                 }
             }
         }
-        match final_outcome {
-            Some(what) => self.settle(job, what, now, &mut FollowUp::default()),
+
+        match first_error {
+            Some(action) => self.on_error(job, action, now, &mut FollowUp::default()),
             None if offsets.is_empty() => job.done.complete(Ok(())),
-            None => self.settle(job, ErrorAction::Retry(None), now, &mut FollowUp::default()),
+            None => self.on_error(job, ErrorAction::Retry(None), now, &mut FollowUp::default()),
         }
         follow_up
     }
 
-    fn ended(
+    fn on_end_txn(
         &mut self,
         job: &Job,
         response: &EndTxnResponse,
