@@ -45,7 +45,7 @@ type CommitResult = Result<(), ConsumerError>;
 
 pub(super) struct Commit {
     positions: Positions,
-    decided: Instant,
+    requested_at: Instant,
     /// `None` if the consumer's partitions were assigned manually.
     member: Option<Member>,
     /// See [`State::losses`].
@@ -67,7 +67,7 @@ impl Shared {
     ) {
         let commit = Commit {
             positions,
-            decided: Instant::now(),
+            requested_at: Instant::now(),
             member: state
                 .subscription
                 .is_group_managed()
@@ -76,6 +76,7 @@ impl Shared {
             limit,
             done,
         };
+
         let refused = match &commit.member {
             _ if self.settings.group_id.is_none() => Some(ConsumerError::NoGroup),
             Some(member) if member.generation < 0 && !commit.positions.is_empty() => {
@@ -84,7 +85,11 @@ impl Shared {
             _ => None,
         };
         match refused {
-            Some(error) => drop(commit.done.map(|done| done.send(Err(error)))),
+            Some(error) => {
+                if let Some(done) = commit.done {
+                    drop(done.send(Err(error)));
+                }
+            }
             // Sending fails only after the consumer has closed, which drops `done` too.
             None => drop(self.commits.send(commit)),
         }
@@ -104,19 +109,19 @@ impl Shared {
         await_commit_within(limit, outcome).await
     }
 
+    /// Queues a commit of the positions if `auto.commit.interval.ms` has passed. Polls call this.
     pub(super) fn auto_commit_if_due(&self) {
         let Some(interval) = self.settings.auto_commit_interval else {
             return;
         };
+
         let mut state = self.state();
         let now = Instant::now();
         let due = *state.next_auto_commit.get_or_insert(now + interval);
-        if due > now
-            || state.auto_committing
-            || (state.subscription.is_group_managed() && state.member.generation < 0)
-        {
+        if due > now || state.auto_committing || state.is_waiting_to_join() {
             return;
         }
+
         state.next_auto_commit = Some(now + interval);
         let positions = state.positions();
         if !positions.is_empty() {
@@ -189,16 +194,15 @@ impl Consumer {
                     .get(partition)
                     .map(|assigned| assigned.topic_id)
                     .unwrap_or_default();
-                (
-                    partition.clone(),
-                    Position {
-                        offset: offset.clone(),
-                        topic_id,
-                    },
-                )
+                let position = Position {
+                    offset: offset.clone(),
+                    topic_id,
+                };
+                (partition.clone(), position)
             });
             positions.collect::<Positions>()
         };
+
         self.shared
             .commit(positions, self.shared.cluster.call_timeout())
             .await
@@ -210,13 +214,14 @@ impl Consumer {
         let (done, outcome) = oneshot::channel();
         {
             let state = self.shared.state();
-            match state.has_lost {
-                true => drop(done.send(Err(ConsumerError::CommitFailed))),
-                false => self
-                    .shared
-                    .queue_commit(&state, state.positions(), None, Some(done)),
+            if state.has_lost {
+                drop(done.send(Err(ConsumerError::CommitFailed)));
+            } else {
+                self.shared
+                    .queue_commit(&state, state.positions(), None, Some(done));
             }
         }
+
         tokio::spawn(async move {
             let outcome = await_commit(outcome).await;
             if let Err(error) = &outcome {
@@ -235,6 +240,7 @@ pub(super) async fn run(shared: Arc<Shared>, queue: mpsc::UnboundedReceiver<Comm
         sent: JoinSet::new(),
         unreachable: None,
     };
+
     tokio::select! {
         biased;
         () = shared.closed() => {}
@@ -254,7 +260,9 @@ struct Committer {
 impl Committer {
     async fn work(&mut self) {
         while let Some(mut commit) = self.queue.recv().await {
+            // Remove the tasks of the commits that have finished.
             while self.sent.try_join_next().is_some() {}
+
             match (commit.limit, commit.done.take()) {
                 (Some(limit), Some(mut done)) => tokio::select! {
                     biased;
@@ -270,29 +278,32 @@ impl Committer {
         }
     }
 
+    /// Sends a commit without retries. The next commit does not wait for its response.
     async fn send_once(&mut self, commit: Commit) {
         if commit.positions.is_empty() {
             return commit.finish(&self.shared, Ok(()));
         }
+
         if let Some((at, error)) = &self.unreachable
-            && commit.decided <= *at
+            && commit.requested_at <= *at
         {
             return commit.finish(&self.shared, Err(error.clone().into()));
         }
+
         match commit.start(&self.shared).await {
             Ok(pending) => {
                 let shared = Arc::clone(&self.shared);
                 self.sent.spawn(async move {
-                    let outcome = commit.answered(pending).await;
+                    let outcome = commit.await_response(pending).await;
                     if let Err(ConsumerError::Client(error)) = &outcome {
-                        coordinator_lost(&shared, error);
+                        forget_lost_coordinator(&shared, error);
                     }
                     commit.finish(&shared, outcome);
                 });
             }
             Err(error) => {
                 if let ConsumerError::Client(error) = &error
-                    && coordinator_lost(&self.shared, error)
+                    && forget_lost_coordinator(&self.shared, error)
                 {
                     self.unreachable = Some((Instant::now(), error.clone()));
                 }
@@ -301,8 +312,9 @@ impl Committer {
         }
     }
 
+    /// Sends a commit until it succeeds, fails permanently or `limit` has passed since its request.
     async fn send_with_retries(&mut self, commit: &Commit, limit: Duration) -> CommitResult {
-        let deadline = commit.decided + limit;
+        let deadline = commit.requested_at + limit;
         // Earlier commits have to get their responses first.
         let earlier = async { while self.sent.join_next().await.is_some() {} };
         if timeout_at(deadline, earlier).await.is_err() {
@@ -311,6 +323,7 @@ impl Committer {
         if commit.positions.is_empty() {
             return Ok(());
         }
+
         let shared = &self.shared;
         let mut attempts = Attempts::new(
             "commit",
@@ -319,12 +332,13 @@ impl Committer {
         );
         let mut last = None;
         while Instant::now() < deadline {
-            let attempt = async { commit.answered(commit.start(shared).await?).await };
+            let attempt = async { commit.await_response(commit.start(shared).await?).await };
             let error = match timeout_at(deadline, attempt).await {
                 Ok(Err(ConsumerError::Client(error))) => error,
                 Ok(outcome) => return outcome,
                 Err(_) => break,
             };
+
             if error.is(ErrorCode::StaleMemberEpoch) {
                 if !commit.is_by_current_member(shared) {
                     return Err(ConsumerError::CommitFailed);
@@ -334,16 +348,19 @@ impl Committer {
                 last = Some(error);
                 continue;
             }
+
             let unknown_topic =
                 error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::UnknownTopicId);
-            // Do not retry: a rebalance needs a poll, and a topic deletion is permanent.
+            // Do not retry: a rebalance cannot finish until the caller polls again, and a deleted
+            // topic does not come back.
             if error.is(ErrorCode::RebalanceInProgress)
                 || (unknown_topic && commit.is_obsolete(shared).await)
             {
                 return Err(error.into());
             }
+
             match attempts.pause(error.clone()).await {
-                Ok(()) => drop(coordinator_lost(shared, &error)),
+                Ok(()) => drop(forget_lost_coordinator(shared, &error)),
                 Err(ClientError::TimedOut { .. }) => return Err(timeout_error(limit, Some(error))),
                 Err(error) => return Err(error.into()),
             }
@@ -354,12 +371,13 @@ impl Committer {
 }
 
 /// Invalidates the coordinator and returns true if it has moved or is unreachable.
-fn coordinator_lost(shared: &Shared, error: &ClientError) -> bool {
+fn forget_lost_coordinator(shared: &Shared, error: &ClientError) -> bool {
     let unanswered = error
         .code()
         .is_none_or(|code| code == ErrorCode::RequestTimedOut)
         && error.recovery().is_retriable();
     let is_elsewhere = unanswered || error.recovery() == Recovery::FindCoordinator;
+
     if let Some(group) = &shared.settings.group_id
         && is_elsewhere
     {
@@ -393,6 +411,7 @@ impl Commit {
             && state.losses == self.losses
     }
 
+    /// Returns the identity to commit with, with the latest epoch if it is still the same member.
     fn member(&self, shared: &Shared) -> Option<Member> {
         if self.is_by_current_member(shared) {
             Some(shared.state().member.clone())
@@ -413,20 +432,23 @@ impl Commit {
             .coordinator(CoordinatorKind::Group, group)
             .await?;
         let connection = shared.cluster.connection(coordinator, Use::General).await?;
+
         let by_name = self
             .positions
             .values()
             .any(|position| position.topic_id.is_zero());
-        let last = if by_name {
+        let max_version = if by_name {
             MAX_TOPIC_NAME_VERSION
         } else {
             i16::MAX
         };
         let version = connection
-            .version_up_to::<OffsetCommitRequest>(last)
+            .version_up_to::<OffsetCommitRequest>(max_version)
             .map_err(ClientError::from)?;
+
         let metadata = shared.cluster.metadata();
-        // With topic ids in the request, the coordinator itself detects a recreated topic.
+        // Leave out the positions of recreated topics. With topic ids in the request, the
+        // coordinator detects these itself.
         let is_current = |partition: &TopicPartition, position: &Position| {
             let known = metadata
                 .topic(&partition.topic)
@@ -439,13 +461,13 @@ impl Commit {
         let positions = self
             .positions
             .iter()
-            .filter(|(partition, position)| is_current(partition, position));
-        let topics = offset_commit_topics_by_id(
-            positions.map(|(partition, position)| (partition, position.topic_id, &position.offset)),
-        );
+            .filter(|(partition, position)| is_current(partition, position))
+            .map(|(partition, position)| (partition, position.topic_id, &position.offset));
+        let topics = offset_commit_topics_by_id(positions);
         if topics.is_empty() {
             return Err(ClientError::from(ErrorCode::UnknownTopicId).into());
         }
+
         let member = self.member(shared);
         let request = OffsetCommitRequest {
             group_id: group.to_owned(),
@@ -465,8 +487,10 @@ impl Commit {
             .map_err(ClientError::from)?)
     }
 
-    async fn answered(&self, pending: Pending<OffsetCommitRequest>) -> CommitResult {
+    /// Waits for the response. An error that is not retriable takes precedence over the others.
+    async fn await_response(&self, pending: Pending<OffsetCommitRequest>) -> CommitResult {
         let response = pending.answer().await.map_err(ClientError::from)?;
+
         let mut retriable = None;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             match ErrorCode::from_code(partition.error_code) {
@@ -500,24 +524,20 @@ impl Commit {
             .map(|partition| partition.topic.clone())
             .collect();
         names.dedup();
-        if shared
+
+        let refresh = shared
             .cluster
-            .refresh(Topics::Named(&names), AutoCreate::Never)
-            .await
-            .is_err()
-        {
+            .refresh(Topics::Named(&names), AutoCreate::Never);
+        if refresh.await.is_err() {
             return false;
         }
+
         let metadata = shared.cluster.metadata();
-        self.positions.iter().any(
-            |(partition, position)| match metadata.topic(&partition.topic) {
-                Some(topic) => {
-                    !position.topic_id.is_zero()
-                        && !topic.id.is_zero()
-                        && topic.id != position.topic_id
-                }
-                None => true,
-            },
-        )
+        self.positions.iter().any(|(partition, position)| {
+            let Some(topic) = metadata.topic(&partition.topic) else {
+                return true;
+            };
+            !position.topic_id.is_zero() && !topic.id.is_zero() && topic.id != position.topic_id
+        })
     }
 }

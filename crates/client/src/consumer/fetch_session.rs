@@ -68,21 +68,25 @@ impl FetchSession {
             self.epoch = FULL_EPOCH;
             self.by_id = by_id;
         }
-        (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        request.session_id = self.id;
+        request.session_epoch = self.epoch;
+
+        // An incremental fetch lists only the partitions that are new or have changed.
         let full = self.epoch == FULL_EPOCH;
-        let mut told: Vec<_> = next
+        let mut listed: Vec<_> = next
             .iter()
             .filter(|(partition, wanted)| full || self.partitions.get(partition) != Some(wanted))
             .collect();
         if full {
             self.order.retain(|partition| next.contains_key(partition));
-            self.order.arrange(&mut told, |(partition, _)| partition);
+            self.order.arrange(&mut listed, |(partition, _)| partition);
         }
+
         // Like the Java client, group only consecutive partitions, so a topic may appear twice.
-        let topics = told
+        let topics = listed
             .chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id)
             .map(|run| {
-                let (topic, topic_id) = name(by_id, &run[0].0.topic, run[0].1.topic_id);
+                let (topic, topic_id) = topic_fields(by_id, &run[0].0.topic, run[0].1.topic_id);
                 let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
                     partition: partition.partition,
                     current_leader_epoch: wanted.leader_epoch,
@@ -98,13 +102,13 @@ impl FetchSession {
                 }
             });
         request.topics = topics.collect();
-        // A changed topic id means that the topic was recreated.
-        let stays =
-            |after: &FetchParams, before: &FetchParams| !by_id || after.topic_id == before.topic_id;
+
+        // The broker has to forget the partitions that are no longer fetched, and those whose topic
+        // id has changed, because the topic was recreated.
         let forgotten = self.partitions.iter().filter(|(partition, before)| {
             let stays = next
                 .get(partition)
-                .is_some_and(|after| stays(after, before));
+                .is_some_and(|after| !by_id || after.topic_id == before.topic_id);
             !full && !stays
         });
         let forgotten =
@@ -114,7 +118,7 @@ impl FetchSession {
         let forgotten = forgotten
             .into_iter()
             .map(|((topic, topic_id), partitions)| {
-                let (topic, topic_id) = name(by_id, topic, topic_id);
+                let (topic, topic_id) = topic_fields(by_id, topic, topic_id);
                 ForgottenTopic {
                     topic,
                     topic_id,
@@ -123,17 +127,15 @@ impl FetchSession {
                 }
             });
         request.forgotten_topics_data = forgotten.collect();
+
         self.partitions = next;
     }
 
     /// Returns the name of a topic that was requested by id.
     pub(super) fn topic(&self, id: Uuid) -> Option<&str> {
-        let mut partitions = self
-            .partitions
+        self.partitions
             .iter()
-            .filter(|(_, wanted)| !id.is_zero() && wanted.topic_id == id);
-        partitions
-            .next()
+            .find(|(_, wanted)| !id.is_zero() && wanted.topic_id == id)
             .map(|(partition, _)| partition.topic.as_str())
     }
 
@@ -156,7 +158,9 @@ impl FetchSession {
                 }
             };
         }
-        let (mut answered, mut served) = (0, Vec::new());
+
+        let mut answered = 0;
+        let mut served = Vec::new();
         for topic in &response.responses {
             let name = if self.by_id {
                 self.topic(topic.topic_id)
@@ -180,6 +184,7 @@ impl FetchSession {
                 answered += 1;
             }
         }
+
         if self.epoch != FULL_EPOCH {
             match response.session_id {
                 NO_SESSION => self.restart(),
@@ -187,9 +192,13 @@ impl FetchSession {
             }
             return ResponseKind::Incremental;
         }
-        served
-            .iter()
-            .for_each(|partition| self.order.move_to_end(partition));
+
+        // Partitions that returned records go last in the next full fetch, so that others get a
+        // share of the response.
+        for partition in &served {
+            self.order.move_to_end(partition);
+        }
+
         let answer = match answered {
             0 if response.throttle_time_ms > 0 && !self.partitions.is_empty() => {
                 ResponseKind::Throttled
@@ -197,8 +206,12 @@ impl FetchSession {
             count if count < self.partitions.len() => ResponseKind::Mismatched,
             _ => ResponseKind::Full,
         };
+
         match (answer, response.session_id) {
-            (ResponseKind::Full, id) if id != NO_SESSION => (self.id, self.epoch) = (id, 1),
+            (ResponseKind::Full, id) if id != NO_SESSION => {
+                self.id = id;
+                self.epoch = 1;
+            }
             _ => self.restart(),
         }
         answer
@@ -210,7 +223,8 @@ impl FetchSession {
     }
 
     fn restart(&mut self) {
-        (self.id, self.epoch) = (NO_SESSION, FULL_EPOCH);
+        self.id = NO_SESSION;
+        self.epoch = FULL_EPOCH;
     }
 
     /// Returns the fetch that ends the session, if there is one.
@@ -225,7 +239,8 @@ impl FetchSession {
     }
 }
 
-fn name(by_id: bool, topic: &str, topic_id: Uuid) -> (String, Uuid) {
+/// Returns the name and id fields for a request, of which only one is set.
+fn topic_fields(by_id: bool, topic: &str, topic_id: Uuid) -> (String, Uuid) {
     if by_id {
         (String::new(), topic_id)
     } else {

@@ -56,6 +56,7 @@ pub(crate) struct CompletedFetch {
     batch_end: i64,
     /// The aborted transactions, sorted by first offset.
     aborted: VecDeque<AbortedTransaction>,
+    /// The producers that are inside an aborted transaction at the current position.
     aborting: HashSet<i64>,
 }
 
@@ -124,15 +125,11 @@ impl CompletedFetch {
 
     /// Returns the producer id of the current batch, if it has one.
     pub(crate) fn producer_id(&self) -> Option<i64> {
-        Some(
-            BatchView::parse(&self.bytes[self.batch_at..])
-                .ok()?
-                .header()
-                .producer_id,
-        )
-        .filter(|id| *id >= 0)
+        let batch = BatchView::parse(&self.bytes[self.batch_at..]).ok()?;
+        Some(batch.header().producer_id).filter(|id| *id >= 0)
     }
 
+    /// Returns why the response does not start with a whole batch.
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();
         size_and_next_offset(&self.bytes)
@@ -170,6 +167,8 @@ impl CompletedFetch {
                     headers: record.headers,
                 }));
             }
+
+            // Only messages in a format before Kafka 0.11 take this path.
             if let Some(message) = self.next_message()? {
                 if message.offset < self.next_offset {
                     continue;
@@ -187,6 +186,7 @@ impl CompletedFetch {
                     headers: Vec::new(),
                 }));
             }
+
             // Compaction may have removed the batch's last records.
             self.next_offset = self.next_offset.max(self.batch_end);
             if !self.next_batch()? {
@@ -226,23 +226,25 @@ impl CompletedFetch {
             self.at = self.batch_at;
             self.records.clear();
         }
+
         let rest = self.bytes.slice(self.at..);
         let Some(batch) = self.open_batch(&rest)? else {
             return Ok(None);
         };
+
         while let Some(message) = self.next_message()? {
             if message.offset >= self.next_offset {
                 self.next_offset = message.offset.saturating_add(1);
                 count += 1;
-                let (topic_partition, timestamp_type) = (&self.partition, self.timestamp_type);
                 visit(&LentRecord {
-                    topic_partition,
+                    topic_partition: &self.partition,
                     leader_epoch: None,
-                    timestamp_type,
+                    timestamp_type: self.timestamp_type,
                     record: message.as_record(),
                 });
             }
         }
+
         if let Some(batch) = batch {
             let CompletedFetch {
                 partition,
@@ -267,6 +269,7 @@ impl CompletedFetch {
                 Ok(())
             })?;
         }
+
         // Compaction may have removed the batch's last records, so advance to the batch's end.
         self.next_offset = self.next_offset.max(self.batch_end);
         Ok(Some(count))
@@ -278,6 +281,7 @@ impl CompletedFetch {
         let Some(batch) = self.open_batch(&rest)? else {
             return Ok(false);
         };
+
         if let Some(batch) = batch {
             let mut unpacked = Vec::new();
             let owner = match batch.unpack(DecompressionLimits::default(), &mut unpacked)? {
@@ -285,6 +289,7 @@ impl CompletedFetch {
                 plain if std::ptr::eq(plain, batch.payload()) => rest.slice_ref(plain),
                 _ => Bytes::from(unpacked),
             };
+
             let records = &mut self.records;
             batch.visit_unpacked::<BatchError>(&owner, |record| {
                 records.push_back(record.to_record_in(&owner));
@@ -299,22 +304,19 @@ impl CompletedFetch {
         let Some(messages) = &mut self.messages else {
             return Ok(None);
         };
-        match messages
+        let next = messages
             .next()
             .transpose()
-            .map_err(BatchError::InvalidBatch)?
-        {
-            Some(message) => {
-                if self.reading.check_crcs {
-                    message.verify_crc()?;
-                }
-                Ok(Some(message))
-            }
-            None => {
-                self.messages = None;
-                Ok(None)
-            }
+            .map_err(BatchError::InvalidBatch)?;
+        let Some(message) = next else {
+            self.messages = None;
+            return Ok(None);
+        };
+
+        if self.reading.check_crcs {
+            message.verify_crc()?;
         }
+        Ok(Some(message))
     }
 
     /// Moves past the old message at the start of `rest`. Returns false if it is incomplete.
@@ -325,6 +327,7 @@ impl CompletedFetch {
             Err(error) => return Err(error),
         };
         let messages = message.messages().map_err(BatchError::InvalidBatch)?;
+
         self.batch_at = self.at;
         self.at += message.size_bytes as usize;
         self.is_open = true;
@@ -335,8 +338,8 @@ impl CompletedFetch {
         Ok(true)
     }
 
-    /// Moves past the batch at the start of `rest`, and returns the batch if it has records for the
-    /// caller. Returns `None` if it is incomplete.
+    /// Moves past the batch at the start of `rest`. Returns `None` if it is incomplete, and
+    /// `Some(None)` for a control batch, an aborted batch or a message in an old format.
     fn open_batch<'a>(
         &mut self,
         rest: &'a Bytes,
@@ -354,6 +357,7 @@ impl CompletedFetch {
         if self.reading.check_crcs {
             batch.verify_crc()?;
         }
+
         let header = *batch.header();
         self.batch_at = self.at;
         self.at += batch.bytes().len();
@@ -362,6 +366,9 @@ impl CompletedFetch {
         self.last_epoch =
             (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
         self.timestamp_type = header.timestamp_type();
+
+        // A producer's batches are skipped from the first offset of its aborted transaction until
+        // the abort marker.
         if self.reading.isolation_level == IsolationLevel::ReadCommitted && header.has_producer_id()
         {
             while let Some(transaction) = self.aborted.front()
@@ -370,6 +377,7 @@ impl CompletedFetch {
                 self.aborting.insert(transaction.producer_id);
                 self.aborted.pop_front();
             }
+
             if header.is_control() {
                 let marker = batch.records_shared(rest).next().transpose()?;
                 let kind = marker.and_then(|record| {
@@ -382,6 +390,7 @@ impl CompletedFetch {
                 return Ok(Some(None));
             }
         }
+
         Ok(Some((!header.is_control()).then_some(batch)))
     }
 }
@@ -390,12 +399,13 @@ impl CompletedFetch {
 fn size_and_next_offset(rest: &Bytes) -> Result<(usize, i64), BatchError> {
     match BatchView::parse(rest) {
         Ok(batch) => Ok((batch.bytes().len(), batch.header().next_offset())),
-        Err(BatchError::OldMagic { .. }) => OldMessage::first_of(rest).map(|message| {
-            (
+        Err(BatchError::OldMagic { .. }) => {
+            let message = OldMessage::first_of(rest)?;
+            Ok((
                 message.size_bytes as usize,
                 message.offset.saturating_add(1),
-            )
-        }),
+            ))
+        }
         Err(error) => Err(error),
     }
 }

@@ -37,7 +37,7 @@ struct ConsumerProtocol {
     /// The topics subscribed to in the last join attempt.
     topics: BTreeSet<String>,
     /// Leader only: each group topic's partition count at the last assignment, or 0 if missing.
-    counted: BTreeMap<String, usize>,
+    partition_counts: BTreeMap<String, usize>,
     /// The previous assignment and its generation, for the sticky assignor.
     last_assigned: Option<(Vec<TopicPartition>, i32)>,
 }
@@ -53,16 +53,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
         rebalance_timeout: settings.max_poll_interval,
     };
     let mut group = Group::new(shared.cluster.clone(), group_settings);
+
     let mut consumer = ConsumerProtocol {
         cooperative: settings
             .assignors
             .iter()
             .all(|assignor| assignor.is_cooperative()),
         topics: BTreeSet::new(),
-        counted: BTreeMap::new(),
+        partition_counts: BTreeMap::new(),
         last_assigned: None,
         shared: Arc::clone(&shared),
     };
+
     tokio::select! {
         biased;
         () = shared.closed() => {}
@@ -103,6 +105,7 @@ impl GroupProtocol for ConsumerProtocol {
             Some((partitions, generation)) => (Some(partitions.as_slice()), *generation),
             None => (None, -1),
         };
+
         let mut protocols = Vec::new();
         for assignor in &settings.assignors {
             let subscription = Member {
@@ -150,16 +153,18 @@ impl GroupProtocol for ConsumerProtocol {
             group.set_reason("the subscription has changed");
             return Some(NextStep::Join);
         }
+
         let metadata = self.shared.cluster.metadata();
-        if self
-            .counted
+        let partitions_changed = self
+            .partition_counts
             .iter()
-            .any(|(name, count)| partition_count(&metadata, name) != *count)
-        {
+            .any(|(name, count)| partition_count(&metadata, name) != *count);
+        if partitions_changed {
             group.set_reason("the topics' partitions have changed");
             return Some(NextStep::Join);
         }
-        self.shared.is_idle().then(leave_on_poll_timeout)
+
+        self.shared.poll_timed_out().then(leave_on_poll_timeout)
     }
 
     #[allow(
@@ -195,19 +200,16 @@ impl GroupProtocol for ConsumerProtocol {
 impl ConsumerProtocol {
     /// Waits until a poll allows revocation, and returns all positions at that time. If
     /// interrupted, returns the task's next step as `Err`.
-    async fn permission(
+    async fn wait_for_permission(
         &mut self,
         group: &mut Group,
-        taken: BTreeSet<TopicPartition>,
+        revoked: BTreeSet<TopicPartition>,
     ) -> Result<Positions, NextStep> {
-        self.shared.request_permission(taken);
+        self.shared.request_permission(revoked);
         loop {
             {
                 let mut state = self.shared.state();
-                if let RevokePermission::Granted(_) = state.permission
-                    && let RevokePermission::Granted(positions) =
-                        std::mem::take(&mut state.permission)
-                {
+                if let Some(positions) = state.permission.take_granted() {
                     return Ok(positions);
                 }
                 if !state.is_subscribed() {
@@ -215,7 +217,8 @@ impl ConsumerProtocol {
                     return Err(NextStep::Wait);
                 }
             }
-            if self.shared.is_idle() {
+
+            if self.shared.poll_timed_out() {
                 return Err(leave_on_poll_timeout());
             }
             group.wait_or_heartbeat(self).await?;
@@ -227,13 +230,12 @@ impl ConsumerProtocol {
         if self.shared.settings.auto_commit_interval.is_none() {
             return Ok(());
         }
+
         let shared = Arc::clone(&self.shared);
         let committing = async move {
             // Retry for up to the rebalance timeout, after which the coordinator evicts the member.
-            if let Err(error) = shared
-                .commit(|_| positions, shared.settings.max_poll_interval)
-                .await
-            {
+            let limit = shared.settings.max_poll_interval;
+            if let Err(error) = shared.commit(|_| positions, limit).await {
                 tracing::warn!(%error, "the commit before a rebalance failed");
             }
         };
@@ -243,7 +245,7 @@ impl ConsumerProtocol {
     /// Revokes partitions before a join: all of them, or in a cooperative group those of topics
     /// that are no longer subscribed.
     async fn revoke_before_join(&mut self, group: &mut Group) -> Result<(), NextStep> {
-        let taken: BTreeSet<TopicPartition> = {
+        let revoked: BTreeSet<TopicPartition> = {
             let state = self.shared.state();
             if state.assigned().is_empty() {
                 return Ok(());
@@ -254,20 +256,22 @@ impl ConsumerProtocol {
                 .cloned()
                 .collect()
         };
-        let positions = self.permission(group, taken.clone()).await?;
+
+        let positions = self.wait_for_permission(group, revoked.clone()).await?;
         self.commit(group, positions).await?;
+
         {
             let mut state = self.shared.state();
             let kept: Vec<_> = state
                 .assigned()
                 .keys()
-                .filter(|partition| !taken.contains(partition))
+                .filter(|partition| !revoked.contains(partition))
                 .cloned()
                 .collect();
             state.assign(kept);
         }
         self.shared
-            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
+            .notify_listener(RebalanceEvent::Revoked(revoked.into_iter().collect()));
         Ok(())
     }
 
@@ -281,20 +285,24 @@ impl ConsumerProtocol {
         let assignor = Assignor::parse(name).ok_or_else(|| {
             protocol_error(format!("the coordinator chose the unknown protocol {name}"))
         })?;
+
         let mut members = Vec::new();
         for member in &response.members {
-            let read = protocol::read_subscription(
+            let subscription = protocol::read_subscription(
                 member.member_id.clone(),
                 member.group_instance_id.clone(),
                 member.metadata.clone(),
-            );
-            members.push(read.map_err(|error| {
+            )
+            .map_err(|error| {
                 protocol_error(format!(
                     "the subscription of {} cannot be read: {error}",
                     member.member_id
                 ))
-            })?);
+            })?;
+            members.push(subscription);
         }
+
+        // The assignment needs current metadata for the topics of all members.
         let mut wanted: Vec<String> = members
             .iter()
             .flat_map(|member| member.topics.iter().cloned())
@@ -306,27 +314,16 @@ impl ConsumerProtocol {
             let refreshing = cluster.refresh(Topics::Named(&wanted), self.shared.auto_create());
             group.heartbeat_until(self, refreshing).await??;
         }
+
         let metadata = self.shared.cluster.metadata();
-        let mut topics = TopicRacks::new();
-        for topic in wanted.iter().filter_map(|name| metadata.topic(name)) {
-            let rack = |id: &i32| {
-                metadata
-                    .brokers
-                    .get(id)
-                    .and_then(|broker| broker.rack.clone())
-            };
-            let racks = topic
-                .partitions
-                .iter()
-                .map(|partition| partition.replicas.iter().filter_map(rack).collect());
-            topics.insert(topic.name.clone(), racks.collect());
-        }
-        self.watch(
-            wanted
-                .iter()
-                .map(|name| (name.clone(), partition_count(&metadata, name)))
-                .collect(),
-        );
+        let topics = topic_racks(&metadata, &wanted);
+        let partition_counts = wanted
+            .iter()
+            .map(|name| (name.clone(), partition_count(&metadata, name)))
+            .collect();
+        self.watch(partition_counts);
+
+        // A static leader that rejoins keeps the group's assignment (KIP-814).
         if response.skip_assignment {
             return Ok(Vec::new());
         }
@@ -340,10 +337,10 @@ impl ConsumerProtocol {
     }
 
     /// Makes the driver keep the metadata of these topics up to date.
-    fn watch(&mut self, counted: BTreeMap<String, usize>) {
-        self.shared.state().group_topics = counted.keys().cloned().collect();
+    fn watch(&mut self, partition_counts: BTreeMap<String, usize>) {
+        self.shared.state().group_topics = partition_counts.keys().cloned().collect();
         self.shared.wake.notify_one();
-        self.counted = counted;
+        self.partition_counts = partition_counts;
     }
 
     /// Applies the leader's assignment. A cooperative member rejoins after revoking partitions.
@@ -356,6 +353,7 @@ impl ConsumerProtocol {
             .map_err(|error| protocol_error(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
         let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
+
         {
             let mut state = self.shared.state();
             state.last_member = state.member.clone();
@@ -368,14 +366,16 @@ impl ConsumerProtocol {
                 return Err(NextStep::Join.into());
             }
         }
+
         let owned: BTreeSet<TopicPartition> =
             self.shared.state().assigned().keys().cloned().collect_set();
-        let taken: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
-        if !taken.is_empty() {
-            let mut positions = self.permission(group, taken.clone()).await?;
-            positions.retain(|partition, _| taken.contains(partition));
+        let revoked: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
+        if !revoked.is_empty() {
+            let mut positions = self.wait_for_permission(group, revoked.clone()).await?;
+            positions.retain(|partition, _| revoked.contains(partition));
             self.commit(group, positions).await?;
         }
+
         {
             let mut state = self.shared.state();
             if !state.is_subscribed() {
@@ -385,12 +385,13 @@ impl ConsumerProtocol {
         }
         self.shared.wake.notify_one();
         self.shared.ready.notify_waiters();
-        let rejoin = !taken.is_empty();
+
+        let rejoin = !revoked.is_empty();
         self.shared
-            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
-        self.shared.tell(RebalanceEvent::Assigned(
-            assigned.difference(&owned).cloned().collect(),
-        ));
+            .notify_listener(RebalanceEvent::Revoked(revoked.into_iter().collect()));
+        let added = assigned.difference(&owned).cloned().collect();
+        self.shared.notify_listener(RebalanceEvent::Assigned(added));
+
         group.set_reason("need to revoke partitions and re-join");
         if rejoin {
             Err(NextStep::Join.into())
@@ -413,6 +414,21 @@ fn protocol_error(message: String) -> ClientError {
         ErrorCode::InconsistentGroupProtocol,
         Some(message),
     ))
+}
+
+/// Returns the racks of each partition's replicas, for those of the topics that exist.
+fn topic_racks(metadata: &Metadata, names: &[String]) -> TopicRacks {
+    let rack_of = |id: &i32| metadata.brokers.get(id)?.rack.clone();
+
+    let mut topics = TopicRacks::new();
+    for topic in names.iter().filter_map(|name| metadata.topic(name)) {
+        let racks = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replicas.iter().filter_map(rack_of).collect());
+        topics.insert(topic.name.clone(), racks.collect());
+    }
+    topics
 }
 
 fn partition_count(metadata: &Metadata, topic: &str) -> usize {

@@ -144,16 +144,17 @@ impl Consumer {
             Some(event) => Ok((Some(event), Vec::new())),
             None => state.take(max).map(|records| (None, records)),
         };
+        let is_nothing = |(event, records): &(Option<RebalanceEvent>, Vec<ConsumerRecord>)| {
+            event.is_none() && records.is_empty()
+        };
+
         loop {
             // The hook runs outside the poll, so that its time counts towards the poll interval.
-            let (event, records) = self
-                .poll_until(deadline, true, take, |found| {
-                    found.0.is_none() && found.1.is_empty()
-                })
-                .await?;
+            let (event, records) = self.poll_until(deadline, true, take, is_nothing).await?;
             let Some(event) = event else {
                 return Ok(records);
             };
+
             match &event {
                 RebalanceEvent::Revoked(partitions) => {
                     hook.on_partitions_revoked(self, partitions).await?
@@ -165,6 +166,7 @@ impl Consumer {
                     hook.on_partitions_assigned(self, partitions).await?
                 }
             }
+
             // The next loop iteration wakes both tasks.
             self.shared.state().hook_succeeded(&event);
         }

@@ -1,10 +1,12 @@
 //! The consumer, with the method names of Kafka's `KafkaConsumer`.
 //!
-//! Two tasks do most of the work. `driver` finds positions and fetches records in advance, in
-//! fetch sessions (`fetch_session`). `group`, or `membership` with `group.protocol=consumer`,
-//! keeps this consumer a member of its group. They share `state` with the caller. `offsets`
-//! reads committed offsets, a third task commits them (`commits`), and [`assignors`] divides the
-//! partitions among the members of a classic group.
+//! [`Consumer::poll`] only takes records from a buffer. Three tasks do the rest of the work, and
+//! share `state` with the caller:
+//! - `driver` finds positions and fetches records in advance, in fetch sessions (`fetch_session`).
+//!   It reads committed offsets with `offsets`.
+//! - `group`, or `membership` with `group.protocol=consumer`, keeps this consumer a member of its
+//!   group. [`assignors`] divides the partitions among the members of a classic group.
+//! - `commits` sends offset commits in order.
 //!
 //! All futures are cancel-safe: a position advances atomically with returning its records.
 //!
@@ -165,11 +167,14 @@ impl Shared {
         self.ready.notify_waiters();
     }
 
-    fn tell(&self, event: RebalanceEvent) {
-        if matches!(&event, RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) if partitions.is_empty())
+    /// Logs a rebalance event and passes it to the listener, unless it removes no partitions.
+    fn notify_listener(&self, event: RebalanceEvent) {
+        if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = &event
+            && partitions.is_empty()
         {
             return;
         }
+
         tracing::info!(?event, "rebalanced");
         if let Ok(listener) = self.listener.lock()
             && let Some(listener) = listener.as_ref()
@@ -186,17 +191,19 @@ impl Shared {
             Subscription::Topics(topics) => Some(topics.clone()),
             Subscription::Pattern(pattern) => {
                 let metadata = self.cluster.metadata();
-                let internal = |is_internal| is_internal && self.settings.exclude_internal_topics;
+                let is_excluded =
+                    |is_internal| is_internal && self.settings.exclude_internal_topics;
                 let is_match = |name: &str| {
                     pattern.is_match(name).unwrap_or_else(|error| {
                         tracing::warn!(%error, "the subscribed pattern");
                         false
                     })
                 };
+
                 let matching = metadata
                     .topics
                     .values()
-                    .filter(|topic| is_match(&topic.name) && !internal(topic.is_internal));
+                    .filter(|topic| is_match(&topic.name) && !is_excluded(topic.is_internal));
                 Some(matching.map(|topic| topic.name.clone()).collect())
             }
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
@@ -214,6 +221,7 @@ impl Shared {
         }
     }
 
+    /// Waits until the consumer is closed or dropped.
     async fn closed(&self) {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
@@ -266,10 +274,8 @@ impl Consumer {
             Some(group) => format!("consumer-{group}-1"),
             None => "consumer-null-1".to_owned(),
         };
-        Ok(Consumer::start(
-            settings,
-            Cluster::connect(config, &client_id).await?,
-        ))
+        let cluster = Cluster::connect(config, &client_id).await?;
+        Ok(Consumer::start(settings, cluster))
     }
 
     /// Starts the tasks. Separate from the async [`Consumer::new`], so that it is compiled once.
@@ -289,17 +295,17 @@ impl Consumer {
             listener: std::sync::Mutex::default(),
             fetch_observer: OnceLock::new(),
         });
+
         tokio::spawn(commits::run(Arc::clone(&shared), queue));
         let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
-        let group =
-            shared
-                .settings
-                .group_id
-                .as_ref()
-                .map(|_| match shared.settings.by_consumer_protocol {
-                    true => tokio::spawn(membership::run(Arc::clone(&shared))),
-                    false => tokio::spawn(group::run(Arc::clone(&shared))),
-                });
+        let group = shared.settings.group_id.is_some().then(|| {
+            if shared.settings.by_consumer_protocol {
+                tokio::spawn(membership::run(Arc::clone(&shared)))
+            } else {
+                tokio::spawn(group::run(Arc::clone(&shared)))
+            }
+        });
+
         Consumer {
             shared,
             admin: Admin::new(cluster),
@@ -314,8 +320,8 @@ impl Consumer {
 
     /// Sets the listener for all subsequent rebalances.
     pub fn set_rebalance_listener(&self, listener: RebalanceListener) {
-        if let Ok(mut place) = self.shared.listener.lock() {
-            *place = Some(listener);
+        if let Ok(mut current) = self.shared.listener.lock() {
+            *current = Some(listener);
         }
     }
 
@@ -357,12 +363,14 @@ impl Consumer {
         if self.shared.settings.group_id.is_none() {
             return Err(ConsumerError::NoGroup);
         }
+
         let mut state = self.shared.state();
         if matches!(state.subscription, Subscription::Manual) {
             state.assign([]);
         }
         state.subscription = subscription;
         drop(state);
+
         self.shared.group_wake.notify_one();
         self.shared.wake.notify_one();
         Ok(())
@@ -395,31 +403,30 @@ impl Consumer {
     /// Returns the member id and generation (or member epoch), if the consumer is in a group.
     pub fn group_member(&self) -> Option<(String, i32)> {
         let state = self.shared.state();
-        (state.member.generation >= 0 && !state.member.id.is_empty())
-            .then(|| (state.member.id.clone(), state.member.generation))
+        let member = &state.member;
+        let is_in_group = member.generation >= 0 && !member.id.is_empty();
+        is_in_group.then(|| (member.id.clone(), member.generation))
     }
 
     /// Returns the group metadata for a transactional offset commit. Fails without a group. A
     /// fenced member keeps its old generation until it rejoins, so that commits for lost partitions
     /// are rejected.
     pub fn group_metadata(&self) -> Result<ConsumerGroupMetadata, ConsumerError> {
-        let group_id = self
-            .shared
-            .settings
-            .group_id
-            .clone()
-            .ok_or(ConsumerError::NoGroup)?;
+        let settings = &self.shared.settings;
+        let group_id = settings.group_id.clone().ok_or(ConsumerError::NoGroup)?;
+
         let state = self.shared.state();
         let member = if matches!(state.subscription, Subscription::Manual) {
             state::Member::default()
         } else {
             state.last_member.clone()
         };
+
         Ok(ConsumerGroupMetadata {
             group_id,
             generation_id: member.generation,
             member_id: member.id,
-            group_instance_id: self.shared.settings.group_instance_id.clone(),
+            group_instance_id: settings.group_instance_id.clone(),
         })
     }
 
@@ -427,13 +434,9 @@ impl Consumer {
     /// none if there are none within `timeout`. This moves the positions past them. It also returns
     /// errors in a partition's data. The call may be repeated after any error.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
-        self.poll_until(
-            Instant::now().checked_add(timeout),
-            false,
-            State::take,
-            Vec::is_empty,
-        )
-        .await
+        let deadline = Instant::now().checked_add(timeout);
+        self.poll_until(deadline, false, State::take, Vec::is_empty)
+            .await
     }
 
     /// Like [`Consumer::poll`], but passes borrowed records to `visit` without allocating. Visits
@@ -445,8 +448,9 @@ impl Consumer {
         timeout: Duration,
         mut visit: impl FnMut(&LentRecord<'_>),
     ) -> Result<usize, ConsumerError> {
+        let deadline = Instant::now().checked_add(timeout);
         self.poll_until(
-            Instant::now().checked_add(timeout),
+            deadline,
             false,
             |state, max| state.visit(max, &mut visit),
             |count| *count == 0,
@@ -454,7 +458,8 @@ impl Consumer {
         .await
     }
 
-    /// Waits until `take` returns something.
+    /// Calls `take` under the state's lock until it returns something. Returns an empty result at
+    /// `deadline`, if there is one.
     async fn poll_until<T: Default>(
         &self,
         deadline: Option<Instant>,
@@ -464,9 +469,12 @@ impl Consumer {
     ) -> Result<T, ConsumerError> {
         self.shared.auto_commit_if_due();
         let polling = PollGuard::start(&self.shared, has_hook);
+
         loop {
+            // Register before looking at the buffer, to avoid a lost wake-up.
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
+
             {
                 let mut state = self.shared.state();
                 let records = take(&mut state, self.shared.settings.max_poll_records)?;
@@ -477,6 +485,7 @@ impl Consumer {
                     return Ok(records);
                 }
             }
+
             // Wake the driver: `take` may have freed buffer space without returning records.
             self.shared.wake.notify_one();
             match deadline {
@@ -487,6 +496,7 @@ impl Consumer {
                 },
                 None => ready.await,
             }
+
             self.shared.auto_commit_if_due();
         }
     }
@@ -505,25 +515,16 @@ impl Consumer {
     /// Returns a topic's partitions. Creates the topic if `allow.auto.create.topics` and the broker
     /// allow it.
     pub async fn partitions_for(&self, topic: &str) -> Result<Arc<TopicMetadata>, ConsumerError> {
-        Ok(self
-            .shared
-            .cluster
-            .topic(topic, self.shared.settings.auto_create)
-            .await?)
+        let auto_create = self.shared.settings.auto_create;
+        Ok(self.shared.cluster.topic(topic, auto_create).await?)
     }
 
     /// Returns the names of all topics.
     pub async fn list_topics(&self) -> Result<Vec<String>, ConsumerError> {
-        let response = self
-            .shared
-            .cluster
-            .refresh(Topics::All, AutoCreate::Never)
-            .await?;
-        Ok(response
-            .topics
-            .into_iter()
-            .filter_map(|topic| topic.name)
-            .collect())
+        let cluster = &self.shared.cluster;
+        let response = cluster.refresh(Topics::All, AutoCreate::Never).await?;
+        let names = response.topics.into_iter().filter_map(|topic| topic.name);
+        Ok(names.collect())
     }
 
     /// Closes the consumer: waits for commits in progress, commits the positions if commits are
@@ -538,23 +539,23 @@ impl Consumer {
         if *self.shared.closing.borrow() {
             return Ok(());
         }
+
+        // Even a commit without positions waits for the commits that are in progress.
         let mut outcome = Ok(());
         if self.shared.settings.group_id.is_some() {
             let auto_commit = self.shared.settings.auto_commit_interval.is_some();
-            let positions = |state: &State| match !state.subscription.is_group_managed()
-                || state.member.generation >= 0
-            {
-                true if auto_commit => state.positions(),
-                _ => commits::Positions::new(),
+            let positions = |state: &State| {
+                if auto_commit && !state.is_waiting_to_join() {
+                    state.positions()
+                } else {
+                    commits::Positions::new()
+                }
             };
-            outcome = self
-                .shared
-                .commit(
-                    positions,
-                    timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE),
-                )
-                .await;
+            let commit_timeout = timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE);
+            outcome = self.shared.commit(positions, commit_timeout).await;
         }
+
+        // On this signal the group task leaves the group, and the driver ends its fetch sessions.
         self.shared.closing.send_replace(true);
         for mut task in tasks.drain(..) {
             if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
@@ -565,6 +566,7 @@ impl Consumer {
                 );
             }
         }
+
         self.shared.cluster.close();
         outcome
     }

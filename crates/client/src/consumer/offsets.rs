@@ -19,6 +19,10 @@ use crate::pool::Use;
 
 /// The last version that identifies topics by name.
 const MAX_TOPIC_NAME_VERSION: i16 = 9;
+/// The first OffsetFetch version with which a broker waits for the offsets of open transactions.
+const MIN_REQUIRE_STABLE_VERSION: i16 = 7;
+/// The first OffsetFetch version with a list of groups (KIP-709).
+const MIN_BATCHED_VERSION: i16 = 8;
 /// The first OffsetFetch version with the member id and epoch (KIP-848).
 const MIN_VERSION_WITH_MEMBER: i16 = 9;
 
@@ -32,18 +36,16 @@ pub(super) async fn committed(
         .group_id
         .as_deref()
         .ok_or(ConsumerError::NoGroup)?;
+
     let mut attempts = shared.cluster.attempts("committed");
     loop {
-        let error = match timeout(
-            attempts.remaining(),
-            try_fetch_committed(shared, group, partitions),
-        )
-        .await
-        {
+        let attempt = try_fetch_committed(shared, group, partitions);
+        let error = match timeout(attempts.remaining(), attempt).await {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(error)) => error,
             Err(_) => ErrorCode::RequestTimedOut.into(),
         };
+
         attempts.pause(error.clone()).await?;
         shared
             .cluster
@@ -60,12 +62,13 @@ pub(super) async fn try_fetch_committed(
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
     let has_epochs = shared.settings.by_consumer_protocol;
     let member = || {
-        Some(shared.state().member.clone())
-            .filter(|it| has_epochs && it.generation >= 0)
-            .map(|it| (it.id, it.generation))
+        let member = shared.state().member.clone();
+        (has_epochs && member.generation >= 0).then_some((member.id, member.generation))
     };
+
     let metadata = shared.cluster.metadata();
     let found = fetch_committed(&shared.cluster, group, has_epochs, &member, partitions).await?;
+
     let mut state = shared.state();
     for (partition, offset) in &found {
         let topic_id = metadata
@@ -90,6 +93,7 @@ pub async fn fetch_committed(
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
     let coordinator = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let connection = cluster.connection(coordinator, Use::General).await?;
+
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {
         topics
@@ -97,6 +101,7 @@ pub async fn fetch_committed(
             .or_default()
             .push(partition.partition);
     }
+
     let metadata = cluster.metadata();
     let id_of = |name: &str| {
         metadata
@@ -106,17 +111,18 @@ pub async fn fetch_committed(
     };
     // Given the topic id, the coordinator omits stale offsets of a deleted topic.
     let by_id = prefers_ids && topics.keys().all(|name| !id_of(name).is_zero());
-    let version = connection.version_up_to::<OffsetFetchRequest>(if by_id {
+    let max_version = if by_id {
         i16::MAX
     } else {
         MAX_TOPIC_NAME_VERSION
-    })?;
-    // Before version 7 a broker cannot wait for the offsets of open transactions.
+    };
+    let version = connection.version_up_to::<OffsetFetchRequest>(max_version)?;
+
     let mut request = OffsetFetchRequest {
-        require_stable: version >= 7,
+        require_stable: version >= MIN_REQUIRE_STABLE_VERSION,
         ..Default::default()
     };
-    if version >= 8 {
+    if version >= MIN_BATCHED_VERSION {
         let topics = topics
             .into_iter()
             .map(|(name, partition_indexes)| OffsetFetchRequestTopics {
@@ -133,7 +139,8 @@ pub async fn fetch_committed(
         };
         // Given the member epoch, a stale coordinator fails instead of returning old offsets.
         if let Some((id, epoch)) = member().filter(|_| version >= MIN_VERSION_WITH_MEMBER) {
-            (asked.member_id, asked.member_epoch) = (Some(id), epoch);
+            asked.member_id = Some(id);
+            asked.member_epoch = epoch;
         }
         request.groups = vec![asked];
     } else {
@@ -147,18 +154,22 @@ pub async fn fetch_committed(
         request.group_id = group.to_owned();
         request.topics = Some(topics.collect());
     }
+
     let response = connection.send_at(&request, version).await?;
+
+    // The two layouts of the response have different types with the same fields.
     let mut found = BTreeMap::new();
-    let mut take = |topic: &str,
-                    partition: i32,
-                    offset: i64,
-                    epoch: i32,
-                    metadata: Option<String>,
-                    code: i16| {
+    let mut add_offset = |topic: &str,
+                          partition: i32,
+                          offset: i64,
+                          epoch: i32,
+                          metadata: Option<String>,
+                          code: i16| {
         match ErrorCode::from_code(code) {
             ErrorCode::None => {}
             code => return Err(ClientError::from(code)),
         }
+
         if offset >= 0 {
             let leader_epoch = (epoch >= 0).then_some(epoch);
             let metadata = metadata.unwrap_or_default();
@@ -173,7 +184,8 @@ pub async fn fetch_committed(
         }
         Ok(())
     };
-    if version >= 8 {
+
+    if version >= MIN_BATCHED_VERSION {
         for answer in response
             .groups
             .into_iter()
@@ -183,34 +195,33 @@ pub async fn fetch_committed(
                 ErrorCode::from_code(answer.error_code)
             {
                 // Either side may have a stale epoch. Retry, and let the next heartbeat resolve it.
-                return Err(ApiError::new(
-                    ErrorCode::CoordinatorNotAvailable,
-                    Some(code.message().to_owned()),
-                )
-                .into());
+                let message = Some(code.message().to_owned());
+                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message).into());
             }
             ApiError::check(answer.error_code, None)?;
+
             for topic in answer.topics {
                 let name = metadata
                     .topic_by_id(topic.topic_id)
                     .map_or(&topic.name, |known| &known.name);
-                if topic
+                let has_stale_id = topic
                     .partitions
                     .iter()
-                    .any(|it| it.error_code == ErrorCode::UnknownTopicId.code())
-                {
+                    .any(|partition| partition.error_code == ErrorCode::UnknownTopicId.code());
+                if has_stale_id {
                     cluster
                         .refresh(Topics::Named(std::slice::from_ref(name)), AutoCreate::Never)
                         .await?;
                 }
-                for it in topic.partitions {
-                    take(
+
+                for partition in topic.partitions {
+                    add_offset(
                         name,
-                        it.partition_index,
-                        it.committed_offset,
-                        it.committed_leader_epoch,
-                        it.metadata,
-                        it.error_code,
+                        partition.partition_index,
+                        partition.committed_offset,
+                        partition.committed_leader_epoch,
+                        partition.metadata,
+                        partition.error_code,
                     )?;
                 }
             }
@@ -218,17 +229,18 @@ pub async fn fetch_committed(
     } else {
         ApiError::check(response.error_code, None)?;
         for topic in response.topics {
-            for it in topic.partitions {
-                take(
+            for partition in topic.partitions {
+                add_offset(
                     &topic.name,
-                    it.partition_index,
-                    it.committed_offset,
-                    it.committed_leader_epoch,
-                    it.metadata,
-                    it.error_code,
+                    partition.partition_index,
+                    partition.committed_offset,
+                    partition.committed_leader_epoch,
+                    partition.metadata,
+                    partition.error_code,
                 )?;
             }
         }
     }
+
     Ok(found)
 }

@@ -98,16 +98,16 @@ impl PartitionReader {
         let Some(assigned) = state.partition_mut(partition) else {
             return PartitionPoll::Nothing { lag: None };
         };
-        let (end_offset, age) = (
-            assigned.high_watermark,
-            assigned.answered_at.map(|at| at.elapsed()),
-        );
+
+        let end_offset = assigned.high_watermark;
+        let age = assigned.answered_at.map(|at| at.elapsed());
         let lag = end_offset.map(|end| (end - assigned.fetch_offset).max(0));
         if fetched.is_some() && lag == Some(0) && age.is_none_or(|age| age > MAX_BUFFERED_LAG_AGE) {
             // An unknown high watermark makes the driver fetch it with no wait.
             assigned.high_watermark = None;
         }
         drop(state);
+
         match fetched {
             Some(fetched) => {
                 self.0.shared.wake.notify_one();
@@ -117,12 +117,8 @@ impl PartitionReader {
                 }))
             }
             None => {
-                let limit = self
-                    .0
-                    .shared
-                    .settings
-                    .fetch_max_wait
-                    .saturating_add(FETCH_OVERDUE_MARGIN);
+                let max_wait = self.0.shared.settings.fetch_max_wait;
+                let limit = max_wait.saturating_add(FETCH_OVERDUE_MARGIN);
                 PartitionPoll::Nothing {
                     lag: lag.filter(|_| age.is_some_and(|age| age <= limit)),
                 }

@@ -75,17 +75,11 @@ pub fn peek<'a>(
 ) -> BoxFuture<'a, Result<Vec<PeekedBatches>, ClientError>> {
     Box::pin(async move {
         let cluster = cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
-        let peeked = fetch(
-            &cluster,
-            topic,
-            wanted,
-            max_bytes,
-            ReadOptions {
-                isolation_level,
-                check_crcs: true,
-            },
-        )
-        .await;
+        let reading = ReadOptions {
+            isolation_level,
+            check_crcs: true,
+        };
+        let peeked = fetch(&cluster, topic, wanted, max_bytes, reading).await;
         if peeked.is_err() {
             cluster.expire_topic(topic);
         }
@@ -100,10 +94,7 @@ pub async fn fetch_existing(
     connection: &Connection,
     request: &FetchRequest,
 ) -> Result<FetchResponse, ClientError> {
-    let (version, mut left) = (
-        connection.version_up_to::<FetchRequest>(MAX_TOPIC_NAME_VERSION)?,
-        MAX_REMOTE_FETCHES,
-    );
+    let version = connection.version_up_to::<FetchRequest>(MAX_TOPIC_NAME_VERSION)?;
     let wanted = request
         .topics
         .first()
@@ -112,6 +103,8 @@ pub async fn fetch_existing(
         .start_at(request, version, cluster.request_timeout(), true)?
         .answer()
         .await?;
+
+    let mut retries_left = MAX_REMOTE_FETCHES;
     while let (Some(wanted), Some(data)) = (
         wanted,
         response
@@ -121,9 +114,10 @@ pub async fn fetch_existing(
     ) && (data.partition_index, data.error_code) == (wanted.partition, 0)
         && data.records.as_ref().is_none_or(Records::is_empty)
         && wanted.fetch_offset < data.last_stable_offset
-        && left > 0
+        && retries_left > 0
     {
-        left -= 1;
+        retries_left -= 1;
+
         // Fetch this partition alone, or other partitions' data would end the wait early.
         let mut alone = FetchRequest {
             max_wait_ms: 0,
@@ -163,6 +157,7 @@ async fn fetch(
         return Ok(Vec::new());
     };
     let (broker, _) = first.clone()?;
+
     let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
     let mut partitions = Vec::new();
     for (peek, leader) in wanted.iter().zip(leaders) {
@@ -170,16 +165,15 @@ async fn fetch(
         else {
             continue;
         };
-        let (partition, fetch_offset, partition_max_bytes) =
-            (peek.partition, peek.offset, limit(peek.max_bytes));
         partitions.push(FetchPartition {
-            partition,
+            partition: peek.partition,
             current_leader_epoch,
-            fetch_offset,
-            partition_max_bytes,
+            fetch_offset: peek.offset,
+            partition_max_bytes: limit(peek.max_bytes),
             ..Default::default()
         });
     }
+
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
         min_bytes: 1,
@@ -192,9 +186,11 @@ async fn fetch(
         }],
         ..Default::default()
     };
+
     let connection = cluster.connection(broker, Use::Fetch).await?;
     let response = fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
+
     let mut peeked = Vec::new();
     for data in response
         .responses
@@ -208,6 +204,7 @@ async fn fetch(
         else {
             continue;
         };
+
         let bytes = data
             .records
             .as_ref()
@@ -227,6 +224,7 @@ async fn fetch(
             peeked.push(PeekedBatches(fetched));
         }
     }
+
     if peeked.is_empty() {
         let message = format!(
             "broker {broker} returned no records for offset {} of partition {}",

@@ -19,6 +19,7 @@ use crate::error::ClientError;
 use crate::retry::MAX_TIMEOUT;
 
 impl Consumer {
+    /// Runs `change`, which returns whether the partition is assigned, and wakes the driver.
     fn with_partition(
         &self,
         partition: &TopicPartition,
@@ -82,7 +83,7 @@ impl Consumer {
     fn seek_to(
         &self,
         partitions: &[TopicPartition],
-        place: SeekTarget,
+        target: SeekTarget,
     ) -> Result<(), ConsumerError> {
         let all = if partitions.is_empty() {
             self.assignment()
@@ -91,7 +92,7 @@ impl Consumer {
         };
         all.iter().try_for_each(|partition| {
             self.with_partition(partition, |state| {
-                state.clear_position(partition, FetchPrerequisite::Find(place))
+                state.clear_position(partition, FetchPrerequisite::Find(target))
             })
         })
     }
@@ -109,10 +110,11 @@ impl Consumer {
     fn set_paused(&self, partitions: &[TopicPartition], paused: bool) -> Result<(), ConsumerError> {
         for partition in partitions {
             self.with_partition(partition, |state| {
-                state
-                    .partition_mut(partition)
-                    .map(|assigned| assigned.paused = paused)
-                    .is_some()
+                let Some(assigned) = state.partition_mut(partition) else {
+                    return false;
+                };
+                assigned.paused = paused;
+                true
             })?;
         }
         self.shared.ready.notify_waiters();
@@ -145,6 +147,8 @@ impl Consumer {
                     if let Some(position) = assigned.position() {
                         return Ok(position.offset);
                     }
+
+                    // The driver does not look up a position during a rebalance unless asked to.
                     if !std::mem::replace(&mut assigned.position_wanted, true) {
                         self.shared.wake.notify_one();
                     }
@@ -155,6 +159,7 @@ impl Consumer {
                 ready.await;
             }
         });
+
         let timed_out = || ClientError::TimedOut {
             call: "position",
             timeout: limit,
@@ -215,6 +220,7 @@ impl Consumer {
             .list_offsets(&specs, self.shared.settings.reading.isolation_level)
             .await
     }
+
     /// Looks up offsets on a best-effort basis. A leaderless partition fails immediately, and a
     /// slow leader's partitions time out after `limit`, without delaying other partitions.
     pub async fn available_offsets(
@@ -228,6 +234,7 @@ impl Consumer {
             timeout: limit,
             last: None,
         };
+
         let partitions: Vec<TopicPartition> = specs.keys().cloned().collect();
         let Ok(leaders) = timeout_at(deadline, self.shared.cluster.leaders(&partitions)).await
         else {
@@ -236,19 +243,21 @@ impl Consumer {
                 .map(|partition| (partition, Err(timed_out())))
                 .collect_map();
         };
+
         let mut results = BTreeMap::new();
         let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         for ((partition, spec), leader) in specs.iter().zip(leaders) {
             match leader {
-                Ok((leader, _)) => drop(
-                    by_leader
-                        .entry(leader)
-                        .or_default()
-                        .insert(partition.clone(), *spec),
-                ),
-                Err(error) => drop(results.insert(partition.clone(), Err(error))),
+                Ok((leader, _)) => {
+                    let specs = by_leader.entry(leader).or_default();
+                    specs.insert(partition.clone(), *spec);
+                }
+                Err(error) => {
+                    results.insert(partition.clone(), Err(error));
+                }
             }
         }
+
         let isolation_level = self.shared.settings.reading.isolation_level;
         let mut calls = JoinSet::new();
         for specs in by_leader.into_values() {
@@ -263,6 +272,7 @@ impl Consumer {
                 timeout_at(deadline, admin.list_offsets(&specs, isolation_level)).await
             });
         }
+
         while let Some(answer) = calls.join_next().await {
             if let Ok(Ok(found)) = answer {
                 results.extend(found);

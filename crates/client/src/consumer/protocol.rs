@@ -42,6 +42,12 @@ fn group_by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
     topics
 }
 
+fn topic_partitions(topic: String, partitions: Vec<i32>) -> impl Iterator<Item = TopicPartition> {
+    partitions
+        .into_iter()
+        .map(move |partition| TopicPartition::new(topic.clone(), partition))
+}
+
 pub(super) fn write_subscription(member: &Member) -> Result<Bytes, EncodeError> {
     let owned = group_by_topic(&member.owned_partitions)
         .into_iter()
@@ -67,19 +73,17 @@ pub(super) fn read_subscription(
     bytes: Bytes,
 ) -> Result<Member, DecodeError> {
     let read: ConsumerProtocolSubscription = read(bytes)?;
-    let owned = read.owned_partitions.into_iter();
+    let owned_partitions = read
+        .owned_partitions
+        .into_iter()
+        .flat_map(|owned| topic_partitions(owned.topic, owned.partitions))
+        .collect();
     Ok(Member {
         id,
         group_instance_id,
         topics: read.topics,
         user_data: read.user_data,
-        owned_partitions: owned
-            .flat_map(|it| {
-                it.partitions
-                    .into_iter()
-                    .map(move |p| TopicPartition::new(it.topic.clone(), p))
-            })
-            .collect(),
+        owned_partitions,
         generation: (read.generation_id >= 0).then_some(read.generation_id),
         rack: read.rack_id.filter(|rack| !rack.is_empty()),
     })
@@ -104,15 +108,13 @@ pub(super) fn read_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Decod
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
+
     let read: ConsumerProtocolAssignment = read(bytes)?;
-    let assigned = read.assigned_partitions.into_iter();
-    Ok(assigned
-        .flat_map(|it| {
-            it.partitions
-                .into_iter()
-                .map(move |p| TopicPartition::new(it.topic.clone(), p))
-        })
-        .collect())
+    let assigned = read
+        .assigned_partitions
+        .into_iter()
+        .flat_map(|assigned| topic_partitions(assigned.topic, assigned.partitions));
+    Ok(assigned.collect())
 }
 
 #[cfg(test)]

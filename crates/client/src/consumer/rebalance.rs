@@ -21,12 +21,14 @@ use crate::group::WakeReason;
 
 impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
-        if std::mem::replace(&mut self.has_hook, has_hook) && !has_hook {
+        let had_hook = std::mem::replace(&mut self.has_hook, has_hook);
+        if had_hook && !has_hook {
             // A poll without a hook acts as a no-op hook.
             while let Some(event) = self.next_hook_event() {
                 self.hook_succeeded(&event);
             }
         }
+
         self.polls += 1;
         self.last_poll = Some(Instant::now());
         self.has_polled = true;
@@ -67,15 +69,17 @@ impl State {
 
     /// Cancels a pending rebalance. Returns false if the revocation hook was already called.
     pub(super) fn cancel_rebalance(&mut self) -> bool {
-        let is_told = self
+        let hook_has_run = self
             .assigned()
             .values()
-            .any(|assigned| assigned.revoking && assigned.handover == HookState::NotNotified);
-        if is_told || matches!(self.permission, RevokePermission::Announced(_)) {
+            .any(|assigned| assigned.revoking && assigned.hook_state == HookState::NotNotified);
+        if hook_has_run || matches!(self.permission, RevokePermission::Announced(_)) {
             return false;
         }
+
         self.permission = RevokePermission::NotNeeded;
-        for (_, assigned) in self.assigned_with_epochs().0 {
+        let (partitions, _) = self.assigned_with_epochs();
+        for (_, assigned) in partitions {
             assigned.revoking = false;
         }
         true
@@ -93,6 +97,7 @@ impl State {
         if self.has_hook && !partitions.is_empty() {
             return false;
         }
+
         let partitions = std::mem::take(partitions);
         self.stop_reading(&partitions);
         self.permission = RevokePermission::Granted(self.positions());
@@ -104,36 +109,38 @@ impl State {
         if !self.lost.is_empty() {
             return Some(RebalanceEvent::Lost(self.lost.clone()));
         }
+
         let mut added = Vec::new();
-        for (partition, assigned) in self
-            .assigned_with_epochs()
-            .0
-            .filter(|(_, it)| it.handover != HookState::Done && !it.revoking)
-        {
-            assigned.handover = HookState::Begun;
-            added.push(partition.clone());
+        let (partitions, _) = self.assigned_with_epochs();
+        for (partition, assigned) in partitions {
+            if assigned.hook_state != HookState::Done && !assigned.revoking {
+                assigned.hook_state = HookState::Begun;
+                added.push(partition.clone());
+            }
         }
         if !added.is_empty() || self.rebalance_end.is_some() {
             self.rebalance_end = Some(HookState::Begun);
             return Some(RebalanceEvent::Assigned(added));
         }
-        let (RevokePermission::Requested(taken) | RevokePermission::Announced(taken)) =
+
+        let (RevokePermission::Requested(revoked) | RevokePermission::Announced(revoked)) =
             &self.permission
         else {
             return None;
         };
         // The list is empty if the caller has unsubscribed meanwhile.
-        let taken: BTreeSet<TopicPartition> = taken
+        let revoked: BTreeSet<TopicPartition> = revoked
             .iter()
-            .filter(|it| self.assigned().contains_key(it))
+            .filter(|partition| self.assigned().contains_key(partition))
             .cloned()
             .collect_set();
-        if taken.is_empty() || !self.is_subscribed() {
+        if revoked.is_empty() || !self.is_subscribed() {
             return None;
         }
-        self.stop_reading(&taken);
-        self.permission = RevokePermission::Announced(taken.clone());
-        Some(RebalanceEvent::Revoked(taken.into_iter().collect()))
+
+        self.stop_reading(&revoked);
+        self.permission = RevokePermission::Announced(revoked.clone());
+        Some(RebalanceEvent::Revoked(revoked.into_iter().collect()))
     }
 
     /// Lets the rebalance continue after the hook has handled a result of
@@ -144,12 +151,12 @@ impl State {
             RebalanceEvent::Assigned(partitions) => {
                 // Another rebalance may have ended while the hook ran.
                 self.rebalance_end.take_if(|end| *end == HookState::Begun);
-                self.hand_over(partitions, HookState::Begun, HookState::Done);
+                self.advance_hook_state(partitions, HookState::Begun, HookState::Done);
             }
             RebalanceEvent::Revoked(partitions)
                 if matches!(self.permission, RevokePermission::Announced(_)) =>
             {
-                self.hand_over(partitions, HookState::Done, HookState::NotNotified);
+                self.advance_hook_state(partitions, HookState::Done, HookState::NotNotified);
                 self.permission = RevokePermission::Granted(self.positions());
             }
             // The partitions were lost while the hook ran, so its next event is `Lost`.
@@ -157,13 +164,18 @@ impl State {
         }
     }
 
-    fn hand_over(&mut self, partitions: &[TopicPartition], from: HookState, to: HookState) {
+    /// Sets the hook state to `to`, for those of the partitions that are in state `from`.
+    fn advance_hook_state(
+        &mut self,
+        partitions: &[TopicPartition],
+        from: HookState,
+        to: HookState,
+    ) {
         for partition in partitions {
-            if let Some(assigned) = self
-                .partition_mut(partition)
-                .filter(|assigned| assigned.handover == from)
+            if let Some(assigned) = self.partition_mut(partition)
+                && assigned.hook_state == from
             {
-                assigned.handover = to;
+                assigned.hook_state = to;
             }
         }
     }
@@ -194,9 +206,10 @@ impl Shared {
         }
     }
 
-    pub(super) fn request_permission(&self, taken: BTreeSet<TopicPartition>) {
+    /// Asks for permission to revoke these partitions. A poll in progress may grant it at once.
+    pub(super) fn request_permission(&self, revoked: BTreeSet<TopicPartition>) {
         let mut state = self.state();
-        state.permission = RevokePermission::Requested(taken);
+        state.permission = RevokePermission::Requested(revoked);
         state.grant();
         drop(state);
         self.ready.notify_waiters();
@@ -211,27 +224,30 @@ impl Shared {
             state.permission = RevokePermission::NotNeeded;
             state.rebalance_end = None;
             state.require_poll();
+
             if state.subscription.is_group_managed() {
                 lost.extend(state.assigned().keys().cloned());
                 state.has_lost |= state.polls == 0 && !lost.is_empty();
                 if state.has_hook {
-                    let told = state
+                    // The hook only learns of losing partitions that it has been given.
+                    let known_to_hook: Vec<TopicPartition> = state
                         .assigned()
                         .iter()
-                        .filter(|(_, assigned)| assigned.handover != HookState::NotNotified);
-                    let told: Vec<TopicPartition> =
-                        told.map(|(partition, _)| partition.clone()).collect();
-                    state.lost.extend(told);
+                        .filter(|(_, assigned)| assigned.hook_state != HookState::NotNotified)
+                        .map(|(partition, _)| partition.clone())
+                        .collect();
+                    state.lost.extend(known_to_hook);
                 }
                 state.assign([]);
             }
         }
+
         self.ready.notify_waiters();
-        self.tell(RebalanceEvent::Lost(lost));
+        self.notify_listener(RebalanceEvent::Lost(lost));
     }
 
     /// Returns whether there was no poll for longer than `max.poll.interval.ms`.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(super) fn poll_timed_out(&self) -> bool {
         let state = self.state();
         state.polls == 0
             && state

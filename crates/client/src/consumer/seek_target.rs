@@ -33,7 +33,7 @@ pub(super) enum SeekTarget {
 pub(super) struct OffsetQuery {
     pub(super) partition: TopicPartition,
     pub(super) leader_epoch: i32,
-    pub(super) place: SeekTarget,
+    pub(super) target: SeekTarget,
 }
 
 /// Each partition's resolved offset or error.
@@ -43,40 +43,42 @@ pub(super) type ResolvedOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode
 pub(super) async fn resolve_offsets(
     shared: &Shared,
     leader: i32,
-    sought: &[OffsetQuery],
+    queries: &[OffsetQuery],
 ) -> Result<ResolvedOffsets, ClientError> {
-    let first = sought.iter().map(|it| match it.place {
-        SeekTarget::Beginning => (it, EARLIEST),
-        SeekTarget::End | SeekTarget::BeforeEnd(_) => (it, LATEST),
-        SeekTarget::Time(timestamp) => (it, timestamp.max(0)),
+    let first = queries.iter().map(|query| match query.target {
+        SeekTarget::Beginning => (query, EARLIEST),
+        SeekTarget::End | SeekTarget::BeforeEnd(_) => (query, LATEST),
+        SeekTarget::Time(timestamp) => (query, timestamp.max(0)),
     });
     let mut found = list_offsets(shared, leader, first).await?;
+
     // A tail seek also needs the log start, and a timestamp without a match needs the log end.
     let mut second = Vec::new();
-    for it in sought {
-        match (it.place, found.get(&it.partition)) {
-            (SeekTarget::BeforeEnd(_), Some(Ok(_))) => second.push((it, EARLIEST)),
-            (SeekTarget::Time(_), Some(Ok(..0))) => second.push((it, LATEST)),
+    for query in queries {
+        match (query.target, found.get(&query.partition)) {
+            (SeekTarget::BeforeEnd(_), Some(Ok(_))) => second.push((query, EARLIEST)),
+            (SeekTarget::Time(_), Some(Ok(..0))) => second.push((query, LATEST)),
             _ => {}
         }
     }
     if second.is_empty() {
         return Ok(found);
     }
+
     let others = list_offsets(shared, leader, second.iter().copied()).await?;
-    for (it, _) in second {
+    for (query, _) in second {
         let other = others
-            .get(&it.partition)
+            .get(&query.partition)
             .copied()
             .unwrap_or(Err(ErrorCode::UnknownServerError));
-        let end = found.get(&it.partition).copied();
-        let offset = match (it.place, end, other) {
+        let end = found.get(&query.partition).copied();
+        let offset = match (query.target, end, other) {
             (SeekTarget::BeforeEnd(count), Some(Ok(end)), Ok(beginning)) => {
                 Ok(end.saturating_sub(count.max(0)).max(beginning))
             }
             _ => other,
         };
-        found.insert(it.partition.clone(), offset);
+        found.insert(query.partition.clone(), offset);
     }
     Ok(found)
 }
@@ -84,16 +86,16 @@ pub(super) async fn resolve_offsets(
 async fn list_offsets<'a>(
     shared: &Shared,
     leader: i32,
-    sought: impl Iterator<Item = (&'a OffsetQuery, i64)>,
+    queries: impl Iterator<Item = (&'a OffsetQuery, i64)>,
 ) -> Result<ResolvedOffsets, ClientError> {
-    let topics = by_topic(sought.map(|(it, timestamp)| {
+    let topics = by_topic(queries.map(|(query, timestamp)| {
         let partition = ListOffsetsPartition {
-            partition_index: it.partition.partition,
-            current_leader_epoch: it.leader_epoch,
+            partition_index: query.partition.partition,
+            current_leader_epoch: query.leader_epoch,
             timestamp,
             ..Default::default()
         };
-        (&it.partition.topic, partition)
+        (&query.partition.topic, partition)
     }));
     let topics = topics
         .into_iter()
@@ -109,19 +111,20 @@ async fn list_offsets<'a>(
         timeout_ms: i32::try_from(shared.cluster.request_timeout().as_millis()).unwrap_or(i32::MAX),
         ..Default::default()
     };
+
     let connection = shared.cluster.connection(leader, Use::General).await?;
     let response = connection.send(&request).await?;
+
     let mut found = ResolvedOffsets::new();
     for topic in response.topics {
-        for it in topic.partitions {
-            let offset = match ErrorCode::from_code(it.error_code) {
-                ErrorCode::None => Ok(it.offset),
+        for partition in topic.partitions {
+            let offset = match ErrorCode::from_code(partition.error_code) {
+                ErrorCode::None => Ok(partition.offset),
                 code => Err(code),
             };
-            found.insert(
-                TopicPartition::new(topic.name.clone(), it.partition_index),
-                offset,
-            );
+            let topic_partition =
+                TopicPartition::new(topic.name.clone(), partition.partition_index);
+            found.insert(topic_partition, offset);
         }
     }
     Ok(found)

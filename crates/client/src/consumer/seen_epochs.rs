@@ -19,18 +19,17 @@ struct SeenEpoch {
 pub(super) struct SeenEpochs(BTreeMap<TopicPartition, SeenEpoch>);
 
 impl SeenEpochs {
+    /// Records a partition's leader epoch, if it is newer than any seen so far.
     pub(super) fn note(&mut self, partition: &TopicPartition, topic_id: Uuid, epoch: Option<i32>) {
         if let Some(epoch) = epoch
             && self.0.get(partition).is_none_or(|seen| seen.epoch < epoch)
         {
-            self.0.insert(
-                partition.clone(),
-                SeenEpoch {
-                    epoch,
-                    topic_id,
-                    has_warned: false,
-                },
-            );
+            let seen = SeenEpoch {
+                epoch,
+                topic_id,
+                has_warned: false,
+            };
+            self.0.insert(partition.clone(), seen);
         }
     }
 
@@ -51,11 +50,13 @@ impl SeenEpochs {
         if leader_epoch < 0 {
             return false;
         }
+
         // Cached epochs never decrease, and a recreated topic restarts its epochs.
         if leader_epoch >= seen.epoch || (!seen.topic_id.is_zero() && seen.topic_id != topic_id) {
             self.forget(partition);
             return false;
         }
+
         seen.topic_id = topic_id;
         if !std::mem::replace(&mut seen.has_warned, true) {
             tracing::warn!(

@@ -34,6 +34,7 @@ impl OffsetReset {
                 .ok()?;
             Some(OffsetReset::ByDuration(Duration::try_from(duration).ok()?))
         };
+
         match text {
             "earliest" => Ok(OffsetReset::Earliest),
             "latest" => Ok(OffsetReset::Latest),
@@ -45,16 +46,15 @@ impl OffsetReset {
     }
 
     /// Returns the seek target at the current time; `None` if automatic resets are disabled.
-    pub(super) fn place(self, clock: &dyn Clock) -> Option<SeekTarget> {
+    pub(super) fn seek_target(self, clock: &dyn Clock) -> Option<SeekTarget> {
         match self {
             OffsetReset::Earliest => Some(SeekTarget::Beginning),
             OffsetReset::Latest => Some(SeekTarget::End),
             OffsetReset::None => None,
             OffsetReset::ByDuration(duration) => {
                 let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-                Some(SeekTarget::Time(
-                    clock.now_ms().saturating_sub(millis).max(0),
-                ))
+                let timestamp = clock.now_ms().saturating_sub(millis).max(0);
+                Some(SeekTarget::Time(timestamp))
             }
         }
     }
@@ -90,6 +90,7 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn new(config: &ClientConfig) -> Result<Settings, ConsumerError> {
         let given = |key: &str| config.string(key).map(str::to_owned);
+
         let group_id = given("group.id");
         let auto_commit = config.boolean("enable.auto.commit");
         if group_id.is_none() && auto_commit && config.is_set("enable.auto.commit") {
@@ -98,50 +99,26 @@ impl Settings {
             return Err(ConfigError::rule("enable.auto.commit", message).into());
         }
         if group_id.as_deref() == Some("") {
-            return Err(ConfigError::rule(
-                "group.id",
-                "The configured group.id should not be an empty string or whitespace.",
-            )
-            .into());
+            let message = "The configured group.id should not be an empty string or whitespace.";
+            return Err(ConfigError::rule("group.id", message).into());
         }
+
         let by_consumer_protocol = config
             .string("group.protocol")
             .is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"));
-        let mut assignors = Vec::new();
-        for name in config.list("partition.assignment.strategy") {
-            let assignor = Assignor::parse(name).ok_or_else(|| {
-                let known =
-                    "the built-in ones are range, roundrobin, sticky and cooperative-sticky";
-                ConfigError::invalid(
-                    "partition.assignment.strategy",
-                    name,
-                    format!("Class {name} could not be found; {known}"),
-                )
-            })?;
-            if assignors.contains(&assignor) {
-                let message = format!("The assignor {} is listed twice", assignor.name());
-                return Err(ConfigError::rule("partition.assignment.strategy", message).into());
-            }
-            assignors.push(assignor);
-        }
+        let assignors = parse_assignors(config)?;
         if assignors.is_empty() && group_id.is_some() {
-            return Err(ConfigError::rule(
-                "partition.assignment.strategy",
-                "At least one assignor must be configured",
-            )
-            .into());
+            let message = "At least one assignor must be configured";
+            return Err(ConfigError::rule("partition.assignment.strategy", message).into());
         }
-        let (session_timeout, heartbeat_interval) = (
-            config.millis("session.timeout.ms"),
-            config.millis("heartbeat.interval.ms"),
-        );
+
+        let session_timeout = config.millis("session.timeout.ms");
+        let heartbeat_interval = config.millis("heartbeat.interval.ms");
         if !by_consumer_protocol && heartbeat_interval >= session_timeout {
-            return Err(ConfigError::rule(
-                "heartbeat.interval.ms",
-                "Heartbeat must be set lower than the session timeout",
-            )
-            .into());
+            let message = "Heartbeat must be set lower than the session timeout";
+            return Err(ConfigError::rule("heartbeat.interval.ms", message).into());
         }
+
         Ok(Settings {
             auto_commit_interval: (auto_commit && group_id.is_some())
                 .then(|| config.millis("auto.commit.interval.ms")),
@@ -179,4 +156,23 @@ impl Settings {
             polls_by_partition: false,
         })
     }
+}
+
+fn parse_assignors(config: &ClientConfig) -> Result<Vec<Assignor>, ConfigError> {
+    const KEY: &str = "partition.assignment.strategy";
+
+    let mut assignors = Vec::new();
+    for name in config.list(KEY) {
+        let Some(assignor) = Assignor::parse(name) else {
+            let known = "the built-in ones are range, roundrobin, sticky and cooperative-sticky";
+            let reason = format!("Class {name} could not be found; {known}");
+            return Err(ConfigError::invalid(KEY, name, reason));
+        };
+        if assignors.contains(&assignor) {
+            let message = format!("The assignor {} is listed twice", assignor.name());
+            return Err(ConfigError::rule(KEY, message));
+        }
+        assignors.push(assignor);
+    }
+    Ok(assignors)
 }

@@ -85,6 +85,7 @@ pub(super) enum HookState {
 
 #[derive(Debug)]
 pub(super) struct PartitionState {
+    /// Changes at each assignment, seek and reset, so that responses to older requests are dropped.
     pub(super) serial: u64,
     pub(super) need: FetchPrerequisite,
     /// The offset of the next record for the caller, and the leader epoch of the record before it.
@@ -96,15 +97,17 @@ pub(super) struct PartitionState {
     pub(super) checked_epoch: Option<i32>,
     /// The last leader and its epoch under `topic_id`, until a request to it fails.
     pub(super) leader: Option<(i32, i32)>,
-    pub(super) waiting: u32,
+    /// The number of the partition's responses in the fetch buffer.
+    pub(super) buffered: u32,
     pub(super) paused: bool,
     /// Set during revocation, when the partition is neither fetched nor returned by polls.
     pub(super) revoking: bool,
-    pub(super) handover: HookState,
+    pub(super) hook_state: HookState,
     /// Whether a caller requested the position, which is otherwise resolved only for fetching.
     pub(super) position_wanted: bool,
-    /// Whether an offset lookup or validation is in flight.
-    pub(super) asked: bool,
+    /// Whether an offset lookup or validation is in flight. Also set once a missing offset without
+    /// a reset policy is reported, so that it is not reported again.
+    pub(super) lookup_in_flight: bool,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
     pub(super) retry_timer: RetryTimer,
@@ -128,12 +131,12 @@ impl PartitionState {
             fetch_offset: -1,
             checked_epoch: None,
             leader: None,
-            waiting: 0,
+            buffered: 0,
             paused: false,
             revoking: false,
-            handover: HookState::Done,
+            hook_state: HookState::Done,
             position_wanted: false,
-            asked: false,
+            lookup_in_flight: false,
             retry_at: None,
             failures: 0,
             retry_timer: RetryTimer::default(),
@@ -145,6 +148,7 @@ impl PartitionState {
         }
     }
 
+    /// Returns the position, unless it has yet to be looked up.
     pub(super) fn position(&self) -> Option<OffsetAndMetadata> {
         let known = matches!(
             self.need,
@@ -172,15 +176,17 @@ impl PartitionState {
 
     /// Returns false while a rebalance blocks fetching from the partition.
     pub(super) fn is_readable(&self) -> bool {
-        !self.revoking && self.handover == HookState::Done
+        !self.revoking && self.hook_state == HookState::Done
     }
 
+    /// Returns whether the driver may start the partition's next request.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        !self.asked
+        !self.lookup_in_flight
             && (self.is_readable() || self.position_wanted)
             && self.retry_at.is_none_or(|at| at <= now)
     }
 
+    /// Delays the next request after a failure, and forgets the leader.
     pub(super) fn back_off(&mut self, pause: Duration) {
         self.leader = None;
         self.retry_at = Some(Instant::now() + pause);
@@ -208,6 +214,19 @@ pub(super) enum RevokePermission {
     Granted(Positions),
 }
 
+impl RevokePermission {
+    /// Uses up the permission if it is granted, and returns the positions that came with it.
+    pub(super) fn take_granted(&mut self) -> Option<Positions> {
+        match std::mem::take(self) {
+            RevokePermission::Granted(positions) => Some(positions),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+}
+
 /// This consumer's identity in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
@@ -231,8 +250,11 @@ pub(super) struct State {
     pub(super) subscription: Subscription,
     assigned: BTreeMap<TopicPartition, PartitionState>,
     next_serial: u64,
-    waiting: VecDeque<CompletedFetch>,
+    /// The fetched responses that the caller has not finished reading.
+    buffer: VecDeque<CompletedFetch>,
+    /// The errors for the next polls to return.
     pub(super) errors: VecDeque<ConsumerError>,
+    /// The number of polls in progress.
     pub(super) polls: u32,
     pub(super) last_poll: Option<Instant>,
     /// Whether the last poll had a rebalance hook.
@@ -243,6 +265,7 @@ pub(super) struct State {
     pub(super) rebalance_end: Option<HookState>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
+    /// Whether partitions were lost since the last poll, which makes commits of positions fail.
     pub(super) has_lost: bool,
     /// Whether the caller has ended a subscription, and the group's task has yet to leave.
     pub(super) must_leave: bool,
@@ -292,6 +315,11 @@ impl State {
             .filter(|assigned| assigned.serial == serial)
     }
 
+    /// Returns whether the consumer has subscribed, but is not in a generation of its group.
+    pub(super) fn is_waiting_to_join(&self) -> bool {
+        self.subscription.is_group_managed() && self.member.generation < 0
+    }
+
     /// Returns the subscription whose metadata the consumer has to keep up to date.
     pub(super) fn watched(&self) -> Subscription {
         match &self.subscription {
@@ -300,7 +328,7 @@ impl State {
         }
     }
 
-    fn serial(&mut self) -> u64 {
+    fn new_serial(&mut self) -> u64 {
         self.next_serial += 1;
         self.next_serial
     }
@@ -308,21 +336,23 @@ impl State {
     /// Replaces the assignment. Partitions that stay keep their positions.
     pub(super) fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut next = BTreeMap::new();
-        let handover = if self.has_hook && self.subscription.is_group_managed() {
+        let hook_state = if self.has_hook && self.subscription.is_group_managed() {
             HookState::NotNotified
         } else {
             HookState::Done
         };
+
         for partition in partitions {
             let assigned = match self.assigned.remove(&partition) {
                 Some(assigned) if !assigned.revoking => assigned,
                 _ => PartitionState {
-                    handover,
-                    ..PartitionState::new(self.serial())
+                    hook_state,
+                    ..PartitionState::new(self.new_serial())
                 },
             };
             next.insert(partition, assigned);
         }
+
         // Partitions still in the old map were removed from the assignment.
         self.losses += u64::from(!self.assigned.is_empty());
         for partition in std::mem::replace(&mut self.assigned, next).keys() {
@@ -334,7 +364,7 @@ impl State {
     /// Adds one partition to the assignment, discarding any previous state.
     pub(super) fn add(&mut self, partition: TopicPartition) {
         self.seen_epochs.forget(&partition);
-        let assigned = PartitionState::new(self.serial());
+        let assigned = PartitionState::new(self.new_serial());
         self.assigned.insert(partition, assigned);
     }
 
@@ -352,13 +382,14 @@ impl State {
         let assigned = self
             .assigned
             .get_mut(partition)
-            .filter(|assigned| assigned.waiting > 0)?;
+            .filter(|assigned| assigned.buffered > 0)?;
         let at = self
-            .waiting
+            .buffer
             .iter()
             .position(|fetched| fetched.serial == assigned.serial)?;
-        let fetched = self.waiting.remove(at)?;
-        assigned.waiting -= 1;
+        let fetched = self.buffer.remove(at)?;
+
+        assigned.buffered -= 1;
         assigned.offset = fetched
             .end()
             .map_or(assigned.offset, |end| end.max(assigned.offset));
@@ -372,31 +403,30 @@ impl State {
     /// A different topic id is not proof, because a broker with stale metadata may report an old
     /// id. The position is therefore kept while its leader still serves it.
     pub(super) fn recreated_partitions(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
-        let mut replaced = Vec::new();
+        let mut recreated = Vec::new();
         for (partition, assigned) in &mut self.assigned {
             let id = metadata
                 .topic(&partition.topic)
                 .map(|topic| topic.id)
                 .filter(|id| !id.is_zero() && *id != assigned.topic_id);
             let Some(id) = id else { continue };
+
+            let leader_is_gone = |(leader, _)| !metadata.brokers.contains_key(&leader);
             if assigned.topic_id.is_zero() || assigned.position().is_none() {
                 assigned.topic_id = id;
                 assigned.leader = None;
-            } else if assigned.waiting == 0
-                && assigned
-                    .leader
-                    .is_none_or(|(leader, _)| !metadata.brokers.contains_key(&leader))
-            {
-                // Buffered records are delivered first.
-                replaced.push(partition.clone());
+            } else if assigned.buffered == 0 && assigned.leader.is_none_or(leader_is_gone) {
+                // The position is only reset after the buffered records are delivered.
+                recreated.push(partition.clone());
             }
         }
-        replaced
+        recreated
     }
 
+    /// Drops the buffered responses that were requested before a seek or an assignment change.
     fn drop_stale(&mut self) {
         let assigned = &self.assigned;
-        self.waiting.retain(|fetched| {
+        self.buffer.retain(|fetched| {
             assigned
                 .get(&fetched.partition)
                 .is_some_and(|it| it.serial == fetched.serial)
@@ -425,6 +455,7 @@ impl State {
         self.restart(partition, need, -1, None)
     }
 
+    /// Gives a partition a new position and serial, and drops its buffered records.
     fn restart(
         &mut self,
         partition: &TopicPartition,
@@ -432,10 +463,11 @@ impl State {
         offset: i64,
         epoch: Option<i32>,
     ) -> bool {
-        let serial = self.serial();
+        let serial = self.new_serial();
         let Some(assigned) = self.assigned.get_mut(partition) else {
             return false;
         };
+
         *assigned = PartitionState {
             need,
             offset,
@@ -443,12 +475,13 @@ impl State {
             fetch_offset: offset,
             paused: assigned.paused,
             revoking: assigned.revoking,
-            handover: assigned.handover,
+            hook_state: assigned.hook_state,
             position_wanted: assigned.position_wanted,
             high_watermark: assigned.high_watermark,
             log_start_offset: assigned.log_start_offset,
             ..PartitionState::new(serial)
         };
+
         self.drop_stale();
         true
     }
@@ -461,6 +494,7 @@ impl State {
                 ConsumerError::NoOffsetForPartition(partitions) => partitions,
                 error => return Some(error),
             };
+
             partitions.retain(|partition| {
                 self.assigned
                     .get(partition)
@@ -472,12 +506,13 @@ impl State {
         }
     }
 
+    /// Adds a response to the buffer, and moves the partition's fetch offset past it.
     pub(super) fn push(&mut self, fetched: CompletedFetch) {
         let Some(end) = fetched.end() else { return };
         if let Some(assigned) = self.current(&fetched.partition, fetched.serial) {
             assigned.fetch_offset = end.max(assigned.fetch_offset);
-            assigned.waiting += 1;
-            self.waiting.push_back(fetched);
+            assigned.buffered += 1;
+            self.buffer.push_back(fetched);
         }
     }
 
@@ -514,11 +549,14 @@ impl State {
         if let Some(error) = self.next_error() {
             return Err(error);
         }
+
         let mut count = 0;
-        let mut put_aside = VecDeque::new();
+        // Responses that stay in the buffer, and return to its front in the same order.
+        let mut put_aside: VecDeque<CompletedFetch> = VecDeque::new();
         let mut failure = None;
+
         while count < enough
-            && let Some(mut fetched) = self.waiting.pop_front()
+            && let Some(mut fetched) = self.buffer.pop_front()
         {
             let Some(assigned) = self
                 .assigned
@@ -527,15 +565,18 @@ impl State {
             else {
                 continue;
             };
-            if assigned.paused
-                || assigned.revoking
-                || put_aside
+
+            // A partition's records stay in order, so no response overtakes one that is put aside.
+            let is_behind_another = || {
+                put_aside
                     .iter()
-                    .any(|other: &CompletedFetch| other.partition == fetched.partition)
-            {
+                    .any(|other| other.partition == fetched.partition)
+            };
+            if assigned.paused || assigned.revoking || is_behind_another() {
                 put_aside.push_back(fetched);
                 continue;
             }
+
             let used_up = loop {
                 if count >= enough {
                     break false;
@@ -554,25 +595,30 @@ impl State {
                     }
                 }
             };
+
             let (offset, epoch) = fetched.position();
             assigned.offset = offset;
             assigned.offset_epoch = epoch.or(assigned.offset_epoch);
             if failure.is_some() {
-                let (partition, epoch) = (fetched.partition.clone(), assigned.offset_epoch);
+                let partition = fetched.partition.clone();
+                let epoch = assigned.offset_epoch;
                 // Every poll refetches the corrupt batch until the caller seeks past it.
                 self.seek(&partition, offset, epoch);
                 break;
             }
+
             if used_up {
-                assigned.waiting -= 1;
+                assigned.buffered -= 1;
             } else {
                 put_aside.push_front(fetched);
                 break;
             }
         }
+
         while let Some(fetched) = put_aside.pop_back() {
-            self.waiting.push_front(fetched);
+            self.buffer.push_front(fetched);
         }
+
         match failure {
             Some(error) if count == 0 => Err(error),
             Some(error) => {
@@ -583,15 +629,14 @@ impl State {
         }
     }
 
+    /// Returns the positions that are known, to be committed.
     pub(super) fn positions(&self) -> Positions {
         let known = self.assigned.iter().filter_map(|(partition, assigned)| {
-            Some((
-                partition.clone(),
-                Position {
-                    offset: assigned.position()?,
-                    topic_id: assigned.topic_id,
-                },
-            ))
+            let position = Position {
+                offset: assigned.position()?,
+                topic_id: assigned.topic_id,
+            };
+            Some((partition.clone(), position))
         });
         known.collect()
     }

@@ -100,9 +100,11 @@ impl Assignor {
         if members.is_empty() {
             return Assignment::new();
         }
+
         // Kafka breaks ties by the members' hash map order, so reproduce that order.
         let mut members = members.to_vec();
         sort_as_map(&mut members, |member| member.id.as_str());
+
         match self {
             Assignor::Range => range::assign(&topics, &members),
             Assignor::RoundRobin => round_robin::assign(&topics, &members),
@@ -139,7 +141,7 @@ fn empty_assignment(members: &[Member]) -> Assignment {
 /// partition is not replicated to every rack.
 fn is_rack_aware<'a>(
     member_racks: &BTreeSet<&str>,
-    partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone,
+    mut partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone,
 ) -> bool {
     let all: BTreeSet<&str> = partition_racks
         .clone()
@@ -149,8 +151,7 @@ fn is_rack_aware<'a>(
     if member_racks.is_disjoint(&all) {
         return false;
     }
-    let mut racks = partition_racks;
-    racks.any(|racks| racks.len() != all.len())
+    partition_racks.any(|racks| racks.len() != all.len())
 }
 
 #[cfg(test)]

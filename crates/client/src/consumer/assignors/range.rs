@@ -19,7 +19,8 @@ struct Topic<'a> {
     is_rack_aware: bool,
     unassigned: BTreeSet<usize>,
     assigned: BTreeMap<&'a str, usize>,
-    each: usize,
+    /// The number of partitions that every member gets.
+    per_member: usize,
     /// The number of members that can still get an extra partition.
     extras: usize,
 }
@@ -35,6 +36,7 @@ impl<'a> Topic<'a> {
             .iter()
             .filter_map(|member| member.rack.as_deref())
             .collect_set();
+
         Topic {
             name,
             racks,
@@ -42,7 +44,7 @@ impl<'a> Topic<'a> {
             is_rack_aware: is_rack_aware(&member_racks, racks.iter()),
             unassigned: (0..racks.len()).collect(),
             assigned: BTreeMap::new(),
-            each: racks.len().checked_div(members.len()).unwrap_or(0),
+            per_member: racks.len().checked_div(members.len()).unwrap_or(0),
             extras: racks.len().checked_rem(members.len()).unwrap_or(0),
             members,
         }
@@ -59,17 +61,19 @@ impl<'a> Topic<'a> {
                 .is_some_and(|racks| racks.contains(rack))
     }
 
+    /// Returns how many more partitions of the topic the member may get.
     fn room(&self, member: &Member) -> usize {
         let assigned = self.assigned.get(member.id.as_str()).copied().unwrap_or(0);
-        (self.each + usize::from(self.extras > 0)).saturating_sub(assigned)
+        (self.per_member + usize::from(self.extras > 0)).saturating_sub(assigned)
     }
 
     fn take(&mut self, member: &'a Member, partitions: &[usize], assignment: &mut Assignment) {
         let assigned = self.assigned.entry(&member.id).or_default();
         *assigned += partitions.len();
-        if *assigned > self.each {
+        if *assigned > self.per_member {
             self.extras = self.extras.saturating_sub(1);
         }
+
         let list = assignment.entry(member.id.clone()).or_default();
         for partition in partitions {
             self.unassigned.remove(partition);
@@ -77,6 +81,7 @@ impl<'a> Topic<'a> {
         }
     }
 
+    /// Fills each member's quota with unassigned partitions, only from its rack if `match_racks`.
     fn take_ranges(&mut self, match_racks: bool, assignment: &mut Assignment) {
         for member in self.members.clone() {
             let fits = |partition: &usize| !match_racks || self.racks_match(member, *partition);
@@ -100,6 +105,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
         .iter()
         .map(|(name, racks)| Topic::new(name, racks, members))
         .collect();
+
     let rack_aware = states.iter().any(|topic| topic.is_rack_aware);
     if rack_aware {
         // Topics with the same members and the same number of partitions are assigned together, so
@@ -118,6 +124,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
             };
             together.entry((ids, count)).or_default().push(topic);
         }
+
         for ((_, count), mut topics) in together {
             match topics.as_mut_slice() {
                 [topic] if topic.is_rack_aware => topic.take_ranges(true, &mut assignment),
@@ -126,6 +133,8 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
             }
         }
     }
+
+    // Assign what is left, regardless of racks.
     for topic in &mut states {
         topic.take_ranges(false, &mut assignment);
     }
@@ -135,6 +144,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     assignment
 }
 
+/// Gives each partition number of all these topics to one member whose rack matches, if any.
 fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment: &mut Assignment) {
     let Some(first) = topics.first() else { return };
     let mut remaining: Vec<&Member> = first.members.clone();
@@ -147,6 +157,7 @@ fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment:
         let Some(at) = remaining.iter().position(fits) else {
             continue;
         };
+
         let member = remaining[at];
         for topic in topics.iter_mut() {
             let Some(own) = topic.members.iter().copied().find(|it| it.id == member.id) else {
@@ -154,6 +165,7 @@ fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment:
             };
             topic.take(own, &[partition], assignment);
         }
+
         if topics.iter().all(|topic| topic.room(member) == 0) {
             remaining.remove(at);
             if remaining.is_empty() {

@@ -33,6 +33,7 @@ use crate::retry::{Recovery, recovery};
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 
 impl Driver {
+    /// Buffers the records of a Fetch response, or handles its errors, and wakes the caller.
     pub(super) fn finish_fetch(
         &mut self,
         asked: Vec<PartitionRequest>,
@@ -50,8 +51,8 @@ impl Driver {
                 return;
             }
         };
-        let answered = session.answered(&response);
-        match answered {
+
+        match session.answered(&response) {
             ResponseKind::Full | ResponseKind::Incremental => {}
             ResponseKind::Throttled => return,
             ResponseKind::Evicted => {
@@ -67,6 +68,7 @@ impl Driver {
                 return self.fetch_failed(&asked, &code.into());
             }
         }
+
         for node in response.node_endpoints {
             self.shared.cluster.update_broker(Broker {
                 id: node.node_id,
@@ -75,31 +77,31 @@ impl Driver {
                 rack: node.rack,
             });
         }
+
         let mut by_partition: BTreeMap<TopicPartition, PartitionData> = BTreeMap::new();
         for topic in response.responses {
             let name = session
                 .topic(topic.topic_id)
                 .map_or(topic.topic, str::to_owned);
             for data in topic.partitions {
-                by_partition.insert(
-                    TopicPartition::new(name.clone(), data.partition_index),
-                    data,
-                );
+                let partition = TopicPartition::new(name.clone(), data.partition_index);
+                by_partition.insert(partition, data);
             }
         }
+
         let shared = Arc::clone(&self.shared);
         let mut errors = Vec::new();
         // Publish all partitions of a response atomically, under one lock.
-        let (mut state, now) = (shared.state(), Instant::now());
+        let mut state = shared.state();
+        let now = Instant::now();
         for asked in asked {
             // An incremental fetch response omits unchanged partitions.
             let data = by_partition.remove(&asked.partition);
             if let Some(assigned) = state.current(&asked.partition, asked.serial) {
-                assigned.answered_at = data
-                    .as_ref()
-                    .is_none_or(|data| data.error_code == 0)
-                    .then_some(now);
+                let is_confirmed = data.as_ref().is_none_or(|data| data.error_code == 0);
+                assigned.answered_at = is_confirmed.then_some(now);
             }
+
             if let Some(data) = data
                 && let Err(error) = handle_partition(&shared, &mut state, &asked, data)
             {
@@ -107,12 +109,14 @@ impl Driver {
             }
         }
         drop(state);
+
         for error in errors {
             shared.fail(error);
         }
         shared.ready.notify_waiters();
     }
 
+    /// Backs off all partitions of a fetch that failed as a whole.
     fn fetch_failed(&self, asked: &[PartitionRequest], error: &ClientError) {
         tracing::debug!(%error, "a fetch failed");
         let mut topics = BTreeSet::new();
@@ -121,12 +125,14 @@ impl Driver {
             for asked in asked {
                 topics.insert(asked.partition.topic.as_str());
                 if let Some(assigned) = state.current(&asked.partition, asked.serial) {
-                    (assigned.read_replica, assigned.answered_at) = (None, None);
+                    assigned.read_replica = None;
+                    assigned.answered_at = None;
                     assigned.retry_timer.failed(error);
                     assigned.back_off(self.shared.cluster.backoff().pause(assigned.failures));
                 }
             }
         }
+
         for topic in topics {
             self.recover(error, Some(topic));
         }
@@ -141,15 +147,18 @@ fn handle_partition(
     data: PartitionData,
 ) -> Result<(), ConsumerError> {
     let settings = &shared.settings;
+
+    // Ignore the data if the position, the leader or the topic has changed since the request.
     let Some(assigned) = state
         .current(&asked.partition, asked.serial)
-        .filter(|it| it.fetch_offset == asked.offset)
+        .filter(|assigned| assigned.fetch_offset == asked.offset)
     else {
         return Ok(());
     };
     if asked.is_superseded(assigned) {
         return Ok(());
     }
+
     let pause = shared.cluster.backoff().pause(assigned.failures);
     let code = ErrorCode::from_code(data.error_code);
     let observe = |data: &PartitionData| {
@@ -157,6 +166,7 @@ fn handle_partition(
             observer(&asked.partition, asked.offset, data);
         }
     };
+
     match code {
         ErrorCode::None => {
             observe(&data);
@@ -169,13 +179,19 @@ fn handle_partition(
                 IsolationLevel::ReadUncommitted => Some(data.high_watermark),
             };
             assigned.log_start_offset = Some(data.log_start_offset);
+
             if data.preferred_read_replica >= 0 {
-                tracing::debug!(partition = %asked.partition, replica = data.preferred_read_replica, "reading from a closer replica");
+                tracing::debug!(
+                    partition = %asked.partition,
+                    replica = data.preferred_read_replica,
+                    "reading from a closer replica"
+                );
                 assigned.read_from(
                     data.preferred_read_replica,
                     Instant::now() + settings.metadata_max_age,
                 );
             }
+
             let bytes = data
                 .records
                 .as_ref()
@@ -192,6 +208,7 @@ fn handle_partition(
                 aborted,
                 settings.reading,
             );
+
             if size > 0 && fetched.end().is_none() {
                 // The first batch is incomplete or invalid; the reader reports the cause.
                 assigned.back_off(pause);
@@ -202,11 +219,12 @@ fn handle_partition(
                     error,
                 });
             }
+
             state.push(fetched);
             Ok(())
         }
         ErrorCode::OffsetOutOfRange => {
-            if assigned.waiting > 0 {
+            if assigned.buffered > 0 {
                 // Deliver the buffered records first; the next fetch will return this error again.
                 assigned.back_off(pause);
                 return Ok(());
@@ -215,38 +233,46 @@ fn handle_partition(
                 // A follower's log offsets may lag, so trust only the leader's response.
                 return Ok(());
             }
-            match settings.auto_offset_reset {
-                OffsetReset::None => {
-                    assigned.back_off(pause.max(Duration::from_secs(1)));
-                    Err(ConsumerError::OffsetOutOfRange {
-                        partition: asked.partition.clone(),
-                        offset: asked.offset,
-                    })
-                }
-                _ => {
-                    tracing::info!(partition = %asked.partition, offset = asked.offset, "the fetch position is out of range");
-                    observe(&data);
-                    state.clear_position(&asked.partition, FetchPrerequisite::Policy);
-                    Ok(())
-                }
+
+            if settings.auto_offset_reset == OffsetReset::None {
+                assigned.back_off(pause.max(Duration::from_secs(1)));
+                return Err(ConsumerError::OffsetOutOfRange {
+                    partition: asked.partition.clone(),
+                    offset: asked.offset,
+                });
             }
+
+            tracing::info!(
+                partition = %asked.partition,
+                offset = asked.offset,
+                "the fetch position is out of range"
+            );
+            observe(&data);
+            state.clear_position(&asked.partition, FetchPrerequisite::Policy);
+            Ok(())
         }
         code => {
             assigned.read_replica = None;
             assigned.retry_timer.failed(&code.into());
             assigned.back_off(pause);
-            tracing::debug!(partition = %asked.partition, error = code.name(), "a fetch was refused");
+            tracing::debug!(
+                partition = %asked.partition,
+                error = code.name(),
+                "a fetch was refused"
+            );
+
             let leader = &data.current_leader;
-            let told = shared.cluster.apply_leader_hint(
+            let hint_applied = shared.cluster.apply_leader_hint(
                 &asked.partition,
                 asked.topic_id,
                 leader.leader_id,
                 leader.leader_epoch,
             );
             match recovery(code) {
-                Recovery::RefreshMetadata if !told => {
+                Recovery::RefreshMetadata if !hint_applied => {
                     shared.cluster.expire_topic(&asked.partition.topic)
                 }
+                // The response named the new leader, so fetch from it without a backoff.
                 Recovery::RefreshMetadata => assigned.retry_at = None,
                 // A broker-side error that may be transient, so retry.
                 Recovery::Retry if code != ErrorCode::CorruptMessage => {}
@@ -268,6 +294,7 @@ pub(super) async fn fetch(
     interrupt: &Notify,
 ) -> Result<Option<FetchResponse>, ClientError> {
     let connection = shared.cluster.connection(broker, Use::Fetch).await?;
+
     let wanted = asked.iter().map(|asked| {
         let wanted = FetchParams {
             topic_id: asked.topic_id,
@@ -279,11 +306,13 @@ pub(super) async fn fetch(
     });
     let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect_map();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
-    let version = connection.version_up_to::<FetchRequest>(if by_name {
+    let max_version = if by_name {
         MAX_TOPIC_NAME_VERSION
     } else {
         i16::MAX
-    })?;
+    };
+    let version = connection.version_up_to::<FetchRequest>(max_version)?;
+
     let mut request = FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: shared.settings.fetch_min_bytes,
@@ -293,6 +322,8 @@ pub(super) async fn fetch(
         ..Default::default()
     };
     session.plan(wanted, version > MAX_TOPIC_NAME_VERSION, &mut request);
+
+    // The broker may hold the fetch for `wait`, so the timeout has to be longer.
     let limit = shared
         .cluster
         .request_timeout()

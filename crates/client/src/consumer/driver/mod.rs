@@ -52,8 +52,10 @@ struct PartitionRequest {
     end_offset: Option<i64>,
 }
 
+/// The result of one of the driver's requests. `asked` holds the partitions that it was about.
 enum JobResult {
     Metadata {
+        /// `None` if all topics were requested.
         names: Option<BTreeSet<String>>,
         result: Result<MetadataResponse, ClientError>,
     },
@@ -73,6 +75,7 @@ enum JobResult {
         broker: i32,
         asked: Vec<PartitionRequest>,
         session: FetchSession,
+        /// `None` if the fetch was interrupted.
         result: Option<Result<FetchResponse, ClientError>>,
     },
 }
@@ -97,13 +100,18 @@ impl PartitionRequest {
         }
     }
 
+    /// Returns whether the last response showed no records after the fetch offset.
+    fn is_caught_up(&self) -> bool {
+        self.end_offset.is_some_and(|end| end <= self.offset)
+    }
+
     /// Returns whether the leader has changed or the topic was recreated since the request.
     fn is_superseded(&self, assigned: &PartitionState) -> bool {
-        let by_leader = self.leader_epoch >= 0
+        let has_new_leader = self.leader_epoch >= 0
             && assigned
                 .leader
                 .is_some_and(|(_, epoch)| epoch > self.leader_epoch);
-        by_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
+        has_new_leader || (!self.topic_id.is_zero() && self.topic_id != assigned.topic_id)
     }
 }
 
@@ -115,7 +123,7 @@ struct RequestPlan {
     /// Whether any partition's metadata is inconsistent with its position.
     is_outdated: bool,
     committed: Vec<PartitionRequest>,
-    places: BTreeMap<i32, Vec<(PartitionRequest, SeekTarget)>>,
+    resets: BTreeMap<i32, Vec<(PartitionRequest, SeekTarget)>>,
     validations: BTreeMap<i32, Vec<PartitionRequest>>,
     fetches: BTreeMap<i32, Vec<PartitionRequest>>,
     /// Brokers that get no fetch until the caller has consumed their buffered responses.
@@ -167,6 +175,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         subscribed_at: None,
         subscribed: None,
     };
+
     loop {
         let next = driver.start_jobs();
         tokio::select! {
@@ -181,6 +190,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = tokio::time::sleep_until(next) => {}
         }
     }
+
     driver.end_sessions().await;
     if shared.settings.polls_by_partition {
         // A partition reader is dropped without a close, so end the fetch that the broker parked.
@@ -193,162 +203,195 @@ const SESSION_CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Driver {
     async fn end_sessions(&mut self) {
-        let mut farewells = JoinSet::new();
+        let mut closing = JoinSet::new();
         for (broker, session) in self.sessions.drain() {
             let Some(request) = session.final_request() else {
                 continue;
             };
             let shared = Arc::clone(&self.shared);
-            farewells.spawn(async move {
+            closing.spawn(async move {
                 if let Ok(connection) = shared.cluster.connection(broker, Use::Fetch).await {
                     drop(connection.send(&request).await);
                 }
             });
         }
-        let all = async { while farewells.join_next().await.is_some() {} };
+
+        let all = async { while closing.join_next().await.is_some() {} };
         drop(tokio::time::timeout(SESSION_CLOSE_TIMEOUT, all).await);
     }
 
-    fn pause(&self, failures: u32) -> Duration {
+    fn backoff_pause(&self, failures: u32) -> Duration {
         self.shared.cluster.backoff().pause(failures)
     }
 
     /// Starts all jobs that are ready. Returns the next wake-up time.
     fn start_jobs(&mut self) -> Instant {
         let now = Instant::now();
-        let shared = Arc::clone(&self.shared);
-        let (plan, subscription) = {
-            let mut state = shared.state();
-            let metadata = shared.cluster.metadata();
-            for partition in state.recreated_partitions(&metadata) {
-                tracing::warn!(%partition, "the topic was deleted and created again: the position \
-                                            is reset as auto.offset.reset says");
-                state.clear_position(&partition, FetchPrerequisite::Policy);
-            }
-            let mut plan = RequestPlan::default();
-            let (partitions, epochs) = state.assigned_with_epochs();
-            for (partition, assigned) in partitions {
-                plan.choose_leader(&shared, &metadata, epochs, partition, assigned);
-                plan.add(&shared, &metadata, partition, assigned, now);
-            }
-            (plan, state.watched())
-        };
+        let (plan, subscription) = self.plan_requests(now);
         self.metadata_is_outdated = plan.is_outdated;
         if !plan.without_offset.is_empty() {
-            shared.fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
+            self.shared
+                .fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
         }
-        let next = now
-            + shared
-                .settings
-                .metadata_max_age
-                .max(Duration::from_millis(100))
-                .min(Duration::from_secs(60));
-        let mut next = next
-            .min(plan.next.unwrap_or(next))
-            .min(self.request_metadata(&subscription, plan.unknown, now));
+
+        let max_age = self.shared.settings.metadata_max_age;
+        let latest = now + max_age.clamp(Duration::from_millis(100), Duration::from_secs(60));
+        let metadata_due = self.request_metadata(&subscription, plan.unknown, now);
+        let mut next = latest.min(plan.next.unwrap_or(latest)).min(metadata_due);
+
         if !plan.committed.is_empty() {
-            let (shared, asked) = (Arc::clone(&shared), plan.committed);
-            self.jobs.spawn(async move {
-                let group = shared.settings.group_id.clone().unwrap_or_default();
-                let partitions: Vec<_> =
-                    asked.iter().map(|asked| asked.partition.clone()).collect();
-                let result = offsets::try_fetch_committed(&shared, &group, &partitions).await;
-                JobResult::Committed { asked, result }
-            });
+            self.start_committed_lookup(plan.committed);
         }
-        for (leader, wanted) in plan.places {
-            let shared = Arc::clone(&shared);
-            self.jobs.spawn(async move {
-                let sought = wanted.iter().map(|(asked, place)| OffsetQuery {
-                    partition: asked.partition.clone(),
-                    leader_epoch: asked.leader_epoch,
-                    place: *place,
-                });
-                let sought: Vec<OffsetQuery> = sought.collect();
-                let result = seek_target::resolve_offsets(&shared, leader, &sought).await;
-                JobResult::Reset {
-                    asked: wanted.into_iter().map(|(asked, _)| asked).collect(),
-                    result,
-                }
-            });
+        for (leader, wanted) in plan.resets {
+            self.start_reset(leader, wanted);
         }
         for (leader, asked) in plan.validations {
-            let shared = Arc::clone(&shared);
-            self.jobs.spawn(async move {
-                let result = positions::fetch_epoch_ends(&shared, leader, &asked).await;
-                JobResult::Validated { asked, result }
-            });
+            self.start_validation(leader, asked);
         }
         for (broker, asked) in plan.fetches {
-            if let Some(flight) = self.fetching.get(&broker) {
-                if flight.serials.as_ref().is_some_and(|serials| {
-                    asked.iter().any(|asked| !serials.contains(&asked.serial))
-                }) {
-                    flight.interrupt.notify_one();
-                }
-                continue;
-            }
-            let (by_partition, is_full) = (
-                shared.settings.polls_by_partition,
-                plan.full.contains(&broker),
-            );
-            if is_full && !by_partition {
-                continue;
-            }
-            if is_full
-                && asked
-                    .iter()
-                    .all(|asked| asked.end_offset.is_some_and(|end| end <= asked.offset))
-            {
-                let due = self
-                    .fetched_at
-                    .get(&broker)
-                    .map_or(now, |at| *at + IDLE_FETCH_INTERVAL);
-                if due > now {
-                    next = next.min(due);
-                    continue;
-                }
-            }
-            let lacks_lag = by_partition && asked.iter().any(|asked| asked.end_offset.is_none());
-            let hurries = lacks_lag || is_full;
-            let wait = if hurries {
-                Duration::ZERO
-            } else {
-                shared.settings.fetch_max_wait
-            };
-            let serials = (by_partition && !hurries)
-                .then(|| asked.iter().map(|asked| asked.serial).collect());
-            let interrupt = Arc::new(Notify::new());
-            self.fetching.insert(
-                broker,
-                InFlightFetch {
-                    serials,
-                    interrupt: Arc::clone(&interrupt),
-                },
-            );
-            let shared = Arc::clone(&shared);
-            let mut session = self.sessions.remove(&broker).unwrap_or_default();
-            if lacks_lag {
-                // Only a full fetch response includes unchanged partitions.
-                session.failed();
-            }
-            self.jobs.spawn(async move {
-                let result =
-                    fetching::fetch(&shared, broker, &asked, &mut session, wait, &interrupt)
-                        .await
-                        .transpose();
-                JobResult::Fetched {
-                    broker,
-                    asked,
-                    session,
-                    result,
-                }
-            });
+            let is_full = plan.full.contains(&broker);
+            self.start_fetch(broker, asked, is_full, now, &mut next);
         }
         next
     }
 
-    /// Requests metadata for subscribed topics, and for those that are leaderless or stale.
+    /// Decides each partition's next request under the state's lock. Also returns the subscription
+    /// whose metadata is needed.
+    fn plan_requests(&self, now: Instant) -> (RequestPlan, Subscription) {
+        let shared = &self.shared;
+        let mut state = shared.state();
+        let metadata = shared.cluster.metadata();
+
+        for partition in state.recreated_partitions(&metadata) {
+            tracing::warn!(
+                %partition,
+                "the topic was deleted and created again: the position is reset as \
+                 auto.offset.reset says"
+            );
+            state.clear_position(&partition, FetchPrerequisite::Policy);
+        }
+
+        let mut plan = RequestPlan::default();
+        let (partitions, epochs) = state.assigned_with_epochs();
+        for (partition, assigned) in partitions {
+            plan.choose_leader(shared, &metadata, epochs, partition, assigned);
+            plan.add(shared, &metadata, partition, assigned, now);
+        }
+        (plan, state.watched())
+    }
+
+    fn start_committed_lookup(&mut self, asked: Vec<PartitionRequest>) {
+        let shared = Arc::clone(&self.shared);
+        self.jobs.spawn(async move {
+            let group = shared.settings.group_id.clone().unwrap_or_default();
+            let partitions: Vec<_> = asked.iter().map(|asked| asked.partition.clone()).collect();
+            let result = offsets::try_fetch_committed(&shared, &group, &partitions).await;
+            JobResult::Committed { asked, result }
+        });
+    }
+
+    fn start_reset(&mut self, leader: i32, wanted: Vec<(PartitionRequest, SeekTarget)>) {
+        let shared = Arc::clone(&self.shared);
+        self.jobs.spawn(async move {
+            let queries: Vec<OffsetQuery> = wanted
+                .iter()
+                .map(|(asked, target)| OffsetQuery {
+                    partition: asked.partition.clone(),
+                    leader_epoch: asked.leader_epoch,
+                    target: *target,
+                })
+                .collect();
+            let result = seek_target::resolve_offsets(&shared, leader, &queries).await;
+
+            let asked = wanted.into_iter().map(|(asked, _)| asked).collect();
+            JobResult::Reset { asked, result }
+        });
+    }
+
+    fn start_validation(&mut self, leader: i32, asked: Vec<PartitionRequest>) {
+        let shared = Arc::clone(&self.shared);
+        self.jobs.spawn(async move {
+            let result = positions::fetch_epoch_ends(&shared, leader, &asked).await;
+            JobResult::Validated { asked, result }
+        });
+    }
+
+    /// Starts a fetch from a broker, unless it has to wait. `is_full` means that another of the
+    /// broker's partitions has a full buffer. Lowers `next` if the fetch is due at a later time.
+    fn start_fetch(
+        &mut self,
+        broker: i32,
+        asked: Vec<PartitionRequest>,
+        is_full: bool,
+        now: Instant,
+        next: &mut Instant,
+    ) {
+        if let Some(in_flight) = self.fetching.get(&broker) {
+            // A partition that the parked fetch lacks should not wait for `fetch.max.wait.ms`.
+            if let Some(serials) = &in_flight.serials
+                && asked.iter().any(|asked| !serials.contains(&asked.serial))
+            {
+                in_flight.interrupt.notify_one();
+            }
+            return;
+        }
+
+        let by_partition = self.shared.settings.polls_by_partition;
+        if is_full && !by_partition {
+            return;
+        }
+
+        // With a full buffer, fetches do not wait on the broker. If they would come back empty,
+        // they need a pause in between to avoid a busy loop.
+        if is_full && asked.iter().all(PartitionRequest::is_caught_up) {
+            let due = self
+                .fetched_at
+                .get(&broker)
+                .map_or(now, |at| *at + IDLE_FETCH_INTERVAL);
+            if due > now {
+                *next = due.min(*next);
+                return;
+            }
+        }
+
+        let lacks_lag = by_partition && asked.iter().any(|asked| asked.end_offset.is_none());
+        let skips_wait = lacks_lag || is_full;
+        let wait = if skips_wait {
+            Duration::ZERO
+        } else {
+            self.shared.settings.fetch_max_wait
+        };
+
+        let interrupt = Arc::new(Notify::new());
+        let in_flight = InFlightFetch {
+            serials: (by_partition && !skips_wait)
+                .then(|| asked.iter().map(|asked| asked.serial).collect()),
+            interrupt: Arc::clone(&interrupt),
+        };
+        self.fetching.insert(broker, in_flight);
+
+        let mut session = self.sessions.remove(&broker).unwrap_or_default();
+        if lacks_lag {
+            // Only a full fetch response includes unchanged partitions.
+            session.failed();
+        }
+
+        let shared = Arc::clone(&self.shared);
+        self.jobs.spawn(async move {
+            let result = fetching::fetch(&shared, broker, &asked, &mut session, wait, &interrupt)
+                .await
+                .transpose();
+            JobResult::Fetched {
+                broker,
+                asked,
+                session,
+                result,
+            }
+        });
+    }
+
+    /// Requests metadata for subscribed topics, and for those that are leaderless or stale. Returns
+    /// when to check again.
     fn request_metadata(
         &mut self,
         subscription: &Subscription,
@@ -362,20 +405,22 @@ impl Driver {
             Subscription::Pattern(_) => Some(None),
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
         };
+
         let mut all = false;
         if let Some(subscribed) = subscribed {
-            let old = self.subscribed_at.is_none_or(|at| now >= at + max_age)
+            let is_stale = self.subscribed_at.is_none_or(|at| now >= at + max_age)
                 || self.subscribed != subscribed;
             match subscribed {
-                Some(topics) if old => wanted.extend(topics),
+                Some(topics) if is_stale => wanted.extend(topics),
                 Some(topics) => wanted.extend(
                     topics
                         .into_iter()
                         .filter(|topic| self.shared.cluster.metadata().topic(topic).is_none()),
                 ),
-                None => all = old,
+                None => all = is_stale,
             }
         }
+
         let later = self
             .subscribed_at
             .map_or(now + max_age, |at| at + max_age)
@@ -388,19 +433,15 @@ impl Driver {
         {
             return at;
         }
+
         self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         self.jobs.spawn(async move {
             let names: Vec<String> = wanted.iter().cloned().collect();
-            let topics = if all {
-                Topics::All
+            let (topics, auto_create) = if all {
+                (Topics::All, AutoCreate::Never)
             } else {
-                Topics::Named(&names)
-            };
-            let auto_create = if all {
-                AutoCreate::Never
-            } else {
-                shared.auto_create()
+                (Topics::Named(&names), shared.auto_create())
             };
             let result = shared.cluster.refresh(topics, auto_create).await;
             JobResult::Metadata {
@@ -440,6 +481,7 @@ impl Driver {
         result: Result<MetadataResponse, ClientError>,
     ) {
         self.metadata_in_flight = false;
+
         let mut failed = self.metadata_is_outdated;
         match result {
             Err(error) => {
@@ -449,51 +491,13 @@ impl Driver {
                 failed = true;
             }
             Ok(response) => {
-                for topic in &response.topics {
-                    let Some(name) = &topic.name else { continue };
-                    let code = ErrorCode::from_code(topic.error_code);
-                    if code.is_error() && self.is_read_only_by_others(name) {
-                        failed = true;
-                    } else if code.is_error() {
-                        tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
-                        // Other errors may be transient, such as a policy that blocks
-                        // auto-creation.
-                        let is_final = matches!(
-                            code,
-                            ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed
-                        );
-                        if is_final && names.is_some() {
-                            self.shared.fail(ClientError::from(code).into());
-                        }
-                        failed = true;
-                    } else if topic
-                        .partitions
-                        .iter()
-                        .any(|partition| partition.leader_id < 0)
-                    {
-                        failed = true;
-                    }
-                }
-                let subscription = self.shared.state().watched();
-                self.subscribed = match subscription {
-                    Subscription::Topics(topics)
-                        if names
-                            .as_ref()
-                            .is_some_and(|names| names.is_superset(&topics)) =>
-                    {
-                        self.subscribed_at = Some(Instant::now());
-                        Some(topics)
-                    }
-                    Subscription::Pattern(_) if names.is_none() => {
-                        self.subscribed_at = Some(Instant::now());
-                        None
-                    }
-                    _ => self.subscribed.take(),
-                };
+                failed |= self.report_topic_errors(&response, names.is_some());
+                self.note_subscription_refresh(names.as_ref());
             }
         }
+
         // Back off after a success too: an immediate retry would find the same topics missing.
-        let pause = self.pause(if failed { self.metadata_failures } else { 0 });
+        let pause = self.backoff_pause(if failed { self.metadata_failures } else { 0 });
         self.metadata_failures = if failed {
             self.metadata_failures.saturating_add(1)
         } else {
@@ -501,6 +505,55 @@ impl Driver {
         };
         self.metadata_retry_at = Some(Instant::now() + pause);
         self.shared.group_wake.notify_one();
+    }
+
+    /// Logs the errors of the topics in a response, and passes on the permanent ones if the topics
+    /// were requested `by_name`. Returns whether any topic has an error or lacks a leader.
+    fn report_topic_errors(&self, response: &MetadataResponse, by_name: bool) -> bool {
+        let mut failed = false;
+        for topic in &response.topics {
+            let Some(name) = &topic.name else { continue };
+            let code = ErrorCode::from_code(topic.error_code);
+            if !code.is_error() {
+                failed |= topic
+                    .partitions
+                    .iter()
+                    .any(|partition| partition.leader_id < 0);
+                continue;
+            }
+
+            failed = true;
+            if self.is_read_only_by_others(name) {
+                continue;
+            }
+
+            tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
+            // Other errors may be transient, such as a policy that blocks auto-creation.
+            let is_final = matches!(
+                code,
+                ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed
+            );
+            if is_final && by_name {
+                self.shared.fail(ClientError::from(code).into());
+            }
+        }
+        failed
+    }
+
+    /// Records that the subscription's metadata is fresh, if the request covered all of it. `names`
+    /// is `None` after a request for all topics.
+    fn note_subscription_refresh(&mut self, names: Option<&BTreeSet<String>>) {
+        let subscription = self.shared.state().watched();
+        self.subscribed = match subscription {
+            Subscription::Topics(topics)
+                if names.is_some_and(|names| names.is_superset(&topics)) =>
+            {
+                Some(topics)
+            }
+            Subscription::Pattern(_) if names.is_none() => None,
+            _ => return,
+        };
+        self.subscribed_at = Some(Instant::now());
     }
 
     /// Returns whether only other members subscribe to a topic, so that its errors can be ignored.
@@ -533,12 +586,14 @@ impl RequestPlan {
         assigned: &mut PartitionState,
     ) {
         let topic = metadata.topic(&partition.topic);
+        // The leader of a topic with another id is not adopted, because the metadata may be stale.
         // See `State::recreated_partitions`.
         let is_another_topic =
             topic.is_some_and(|topic| !topic.id.is_zero() && topic.id != assigned.topic_id);
         if !is_another_topic {
             assigned.leader = metadata.leader(partition);
         }
+
         if assigned
             .leader
             .is_some_and(|(_, epoch)| epochs.is_outdated(partition, assigned.topic_id, epoch))
@@ -546,12 +601,12 @@ impl RequestPlan {
             assigned.leader = None;
             self.is_outdated = true;
         }
-        if topic
-            .and_then(|topic| topic.partition(partition.partition))
-            .is_some_and(|known| known.leader.is_none())
-        {
+
+        let known = topic.and_then(|topic| topic.partition(partition.partition));
+        if known.is_some_and(|known| known.leader.is_none()) {
             assigned.retry_timer.set_leaderless(Some(&partition.topic));
         }
+
         self.is_outdated |= is_another_topic;
         let is_old =
             topic.is_none_or(|topic| topic.fetched.elapsed() >= shared.settings.metadata_max_age);
@@ -576,45 +631,48 @@ impl RequestPlan {
         if !assigned.is_due(now) {
             return;
         }
+
+        // Without a position, try the committed offset first, and then `auto.offset.reset`.
         if assigned.need == FetchPrerequisite::Committed {
             if settings.group_id.is_some() {
                 self.committed
                     .push(PartitionRequest::new(partition, assigned, -1));
-                assigned.asked = true;
+                assigned.lookup_in_flight = true;
                 return;
             }
             assigned.need = FetchPrerequisite::Policy;
         }
+
         if assigned.need == FetchPrerequisite::Policy {
-            let Some(place) = settings.auto_offset_reset.place(&*shared.clock) else {
+            let Some(target) = settings.auto_offset_reset.seek_target(&*shared.clock) else {
                 self.without_offset.push(partition.clone());
                 // Report the error only once; a seek or a new assignment clears the flag.
-                assigned.asked = true;
+                assigned.lookup_in_flight = true;
                 return;
             };
-            assigned.need = FetchPrerequisite::Find(place);
+            assigned.need = FetchPrerequisite::Find(target);
         }
+
+        // All further requests need a leader.
         let Some((leader, epoch)) = assigned.leader else {
             return;
         };
-        if let FetchPrerequisite::Find(place) = assigned.need {
-            self.places
-                .entry(leader)
-                .or_default()
-                .push((PartitionRequest::new(partition, assigned, epoch), place));
-            assigned.asked = true;
+        if let FetchPrerequisite::Find(target) = assigned.need {
+            let asked = PartitionRequest::new(partition, assigned, epoch);
+            self.resets.entry(leader).or_default().push((asked, target));
+            assigned.lookup_in_flight = true;
             return;
         }
+
+        // In a new leader epoch, check that the log was not truncated before fetching (KIP-320).
         let unchecked =
             assigned.offset_epoch.is_some() && epoch >= 0 && assigned.checked_epoch != Some(epoch);
         // Only delivered records can be validated by epoch, so drain the buffer first.
-        if unchecked && assigned.waiting == 0 {
+        if unchecked && assigned.buffered == 0 {
             assigned.need = FetchPrerequisite::Validation;
-            self.validations
-                .entry(leader)
-                .or_default()
-                .push(PartitionRequest::new(partition, assigned, epoch));
-            assigned.asked = true;
+            let asked = PartitionRequest::new(partition, assigned, epoch);
+            self.validations.entry(leader).or_default().push(asked);
+            assigned.lookup_in_flight = true;
         } else if assigned.paused || unchecked || !assigned.is_readable() {
             // Wait until the partition is resumed, its buffer drains or the rebalance ends.
         } else {
@@ -628,8 +686,9 @@ impl RequestPlan {
                 }
                 None => leader,
             };
+
             // When polling by partition, also count the response that the caller is reading.
-            if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED_FETCHES {
+            if assigned.buffered + u32::from(settings.polls_by_partition) >= MAX_BUFFERED_FETCHES {
                 self.full.insert(broker);
             } else {
                 let asked = PartitionRequest {

@@ -22,6 +22,7 @@ use crate::retry::{Recovery, recovery};
 const FIRST_EPOCH_VERSION: i16 = 3;
 
 impl Driver {
+    /// Starts partitions at their committed offsets. Those without one get `auto.offset.reset`.
     pub(super) fn finish_committed(
         &mut self,
         asked: Vec<PartitionRequest>,
@@ -30,6 +31,7 @@ impl Driver {
         if let Err(error) = &result {
             self.recover(error, None);
         }
+
         let shared = Arc::clone(&self.shared);
         let mut failure = None;
         let mut state = shared.state();
@@ -37,10 +39,11 @@ impl Driver {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else {
                 continue;
             };
-            assigned.asked = false;
+            assigned.lookup_in_flight = false;
             if asked.is_superseded(assigned) {
                 continue;
             }
+
             match &result {
                 Ok(found) => {
                     assigned.succeeded();
@@ -64,12 +67,14 @@ impl Driver {
             }
         }
         drop(state);
+
         if let Some(error) = failure {
             shared.fail(error.into());
         }
         shared.ready.notify_waiters();
     }
 
+    /// Starts partitions at the offsets that their seek targets were resolved to.
     pub(super) fn finish_reset(
         &mut self,
         asked: Vec<PartitionRequest>,
@@ -77,16 +82,17 @@ impl Driver {
     ) {
         let shared = Arc::clone(&self.shared);
         let mut failure = None;
-        let mut forget = BTreeSet::new();
+        let mut stale_topics = BTreeSet::new();
         let mut state = shared.state();
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else {
                 continue;
             };
-            assigned.asked = false;
+            assigned.lookup_in_flight = false;
             if asked.is_superseded(assigned) {
                 continue;
             }
+
             let found = match &result {
                 Ok(found) => found
                     .get(&asked.partition)
@@ -107,11 +113,12 @@ impl Driver {
                 }
                 Err(error) => error,
             };
+
             assigned.retry_timer.failed(&error);
             assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
             match error.recovery() {
                 Recovery::RefreshMetadata => {
-                    forget.insert(asked.partition.topic.clone());
+                    stale_topics.insert(asked.partition.topic.clone());
                 }
                 Recovery::Fatal if !error.is(ErrorCode::UnknownServerError) => {
                     failure = Some(error)
@@ -120,7 +127,8 @@ impl Driver {
             }
         }
         drop(state);
-        for topic in forget {
+
+        for topic in stale_topics {
             shared.cluster.expire_topic(&topic);
         }
         if let Some(error) = failure {
@@ -129,6 +137,8 @@ impl Driver {
         shared.ready.notify_waiters();
     }
 
+    /// Compares each position with the end of its leader epoch in the leader's log. If the log was
+    /// truncated, moves the position back, or reports an error with `auto.offset.reset=none`.
     pub(super) fn finish_validation(
         &mut self,
         asked: Vec<PartitionRequest>,
@@ -151,20 +161,22 @@ impl Driver {
             Err(error) => Some(error),
         };
         let comparable = !ends.is_empty();
-        let mut forget = BTreeSet::new();
+
+        let mut stale_topics = BTreeSet::new();
         let mut state = shared.state();
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else {
                 continue;
             };
-            assigned.asked = false;
+            assigned.lookup_in_flight = false;
             if asked.is_superseded(assigned) {
                 continue;
             }
+
             if let Some(error) = &error {
                 assigned.retry_timer.failed(error);
                 if error.recovery() == Recovery::RefreshMetadata {
-                    forget.insert(asked.partition.topic.clone());
+                    stale_topics.insert(asked.partition.topic.clone());
                 }
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
                 continue;
@@ -174,6 +186,7 @@ impl Driver {
                 assigned.need = FetchPrerequisite::Nothing;
                 continue;
             }
+
             let Some(end) = ends.get(&asked.partition) else {
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
                 continue;
@@ -182,7 +195,7 @@ impl Driver {
             if code.is_error() {
                 assigned.retry_timer.failed(&code.into());
                 if recovery(code) == Recovery::RefreshMetadata {
-                    forget.insert(asked.partition.topic.clone());
+                    stale_topics.insert(asked.partition.topic.clone());
                 }
                 if !recovery(code).is_retriable() && code != ErrorCode::UnknownServerError {
                     failure = Some(ConsumerError::Client(code.into()));
@@ -190,6 +203,7 @@ impl Driver {
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
                 continue;
             }
+
             let undefined = end.end_offset < 0 || end.leader_epoch < 0;
             if !undefined && end.end_offset >= asked.offset {
                 assigned.succeeded();
@@ -197,7 +211,13 @@ impl Driver {
                 assigned.need = FetchPrerequisite::Nothing;
                 continue;
             }
-            tracing::warn!(partition = %asked.partition, offset = asked.offset, end_offset = end.end_offset, "the log was truncated");
+
+            tracing::warn!(
+                partition = %asked.partition,
+                offset = asked.offset,
+                end_offset = end.end_offset,
+                "the log was truncated"
+            );
             let end_offset = (!undefined).then_some(end.end_offset);
             if shared.settings.auto_offset_reset == OffsetReset::None {
                 failure = Some(ConsumerError::LogTruncation {
@@ -213,7 +233,8 @@ impl Driver {
             }
         }
         drop(state);
-        for topic in forget {
+
+        for topic in stale_topics {
             shared.cluster.expire_topic(&topic);
         }
         if let Some(error) = failure {
@@ -234,6 +255,7 @@ pub(super) async fn fetch_epoch_ends(
         Ok(version) if version >= FIRST_EPOCH_VERSION => version,
         _ => return Ok(None),
     };
+
     let topics = by_topic(asked.iter().map(|asked| {
         let partition = OffsetForLeaderPartition {
             partition: asked.partition.partition,
@@ -255,5 +277,6 @@ pub(super) async fn fetch_epoch_ends(
         topics: topics.collect(),
         ..Default::default()
     };
+
     Ok(Some(connection.send_at(&request, version).await?))
 }

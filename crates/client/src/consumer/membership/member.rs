@@ -55,8 +55,11 @@ impl Assignment {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MemberState {
+    /// The next heartbeat asks to join the group.
     Joining,
+    /// The target assignment has yet to be applied.
     Reconciling,
+    /// An assignment is applied, and the next heartbeat reports that.
     Acknowledging,
     Stable,
 }
@@ -81,27 +84,26 @@ struct SentFields {
 }
 
 pub(super) struct Member {
-    profile: MemberConfig,
+    config: MemberConfig,
     id: String,
     epoch: i32,
     state: MemberState,
     target: Option<Assignment>,
     current: Option<Assignment>,
-    told: SentFields,
+    sent: SentFields,
 }
 
 impl Member {
     /// Returns a member that has created its own id and is not in the group yet.
-    pub(super) fn new(profile: MemberConfig, id: String) -> Member {
-        let told = SentFields::default();
+    pub(super) fn new(config: MemberConfig, id: String) -> Member {
         Member {
-            profile,
+            config,
             id,
             epoch: JOIN_EPOCH,
             state: MemberState::Joining,
             target: None,
             current: None,
-            told,
+            sent: SentFields::default(),
         }
     }
 
@@ -115,7 +117,7 @@ impl Member {
     }
 
     pub(super) fn is_static(&self) -> bool {
-        self.profile.instance_id.is_some()
+        self.config.instance_id.is_some()
     }
 
     /// Joins with the next heartbeat, without any partitions.
@@ -135,7 +137,7 @@ impl Member {
     }
 
     pub(super) fn has_changes(&self, wanted: &SubscribedTopics) -> bool {
-        self.told.topics.as_ref() != Some(&wanted.topics) || self.told.regex != wanted.regex
+        self.sent.topics.as_ref() != Some(&wanted.topics) || self.sent.regex != wanted.regex
     }
 
     /// Returns the assignment that has to be applied, if it differs from the current one.
@@ -160,32 +162,34 @@ impl Member {
 
     /// Returns the next heartbeat, and counts it as sent.
     pub(super) fn heartbeat(&mut self, wanted: &SubscribedTopics) -> ConsumerGroupHeartbeatRequest {
-        let all = self.state == MemberState::Joining;
+        let is_joining = self.state == MemberState::Joining;
         let mut request = ConsumerGroupHeartbeatRequest {
-            group_id: self.profile.group_id.clone(),
+            group_id: self.config.group_id.clone(),
             member_id: self.id.clone(),
             member_epoch: self.epoch,
-            instance_id: self.profile.instance_id.clone(),
+            instance_id: self.config.instance_id.clone(),
             ..Default::default()
         };
-        if all || !self.told.rebalance_timeout {
-            request.rebalance_timeout_ms = self.profile.rebalance_timeout_ms;
-            self.told.rebalance_timeout = true;
+
+        // A joining member sends all fields, and later only those that have changed.
+        if is_joining || !self.sent.rebalance_timeout {
+            request.rebalance_timeout_ms = self.config.rebalance_timeout_ms;
+            self.sent.rebalance_timeout = true;
         }
-        if all || self.told.topics.as_ref() != Some(&wanted.topics) {
+        if is_joining || self.sent.topics.as_ref() != Some(&wanted.topics) {
             request.subscribed_topic_names = Some(wanted.topics.iter().cloned().collect());
-            self.told.topics = Some(wanted.topics.clone());
+            self.sent.topics = Some(wanted.topics.clone());
         }
-        if (all && wanted.regex.is_some()) || self.told.regex != wanted.regex {
+        if (is_joining && wanted.regex.is_some()) || self.sent.regex != wanted.regex {
             // An empty pattern removes the previous one.
             request.subscribed_topic_regex = Some(wanted.regex.clone().unwrap_or_default());
-            self.told.regex = wanted.regex.clone();
+            self.sent.regex = wanted.regex.clone();
         }
-        if all || !self.told.server_assignor {
-            request.server_assignor = self.profile.server_assignor.clone();
-            self.told.server_assignor = true;
+        if is_joining || !self.sent.server_assignor {
+            request.server_assignor = self.config.server_assignor.clone();
+            self.sent.server_assignor = true;
         }
-        if all || self.told.current.as_ref() != Some(&self.current) {
+        if is_joining || self.sent.current.as_ref() != Some(&self.current) {
             let partitions = self.current.iter().flat_map(|current| &current.partitions);
             let partitions = partitions.map(|(topic_id, partitions)| TopicPartitions {
                 topic_id: *topic_id,
@@ -193,11 +197,12 @@ impl Member {
                 ..Default::default()
             });
             request.topic_partitions = Some(partitions.collect());
-            self.told.current = Some(self.current.clone());
+            self.sent.current = Some(self.current.clone());
         }
-        if all {
-            request.rack_id = self.profile.rack_id.clone();
+        if is_joining {
+            request.rack_id = self.config.rack_id.clone();
         }
+
         if self.state == MemberState::Acknowledging {
             self.state = if self.current == self.target {
                 MemberState::Stable
@@ -210,21 +215,21 @@ impl Member {
 
     pub(super) fn final_request(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest {
-            group_id: self.profile.group_id.clone(),
+            group_id: self.config.group_id.clone(),
             member_id: self.id.clone(),
             member_epoch: if self.is_static() {
                 LEAVE_STATIC_EPOCH
             } else {
                 LEAVE_EPOCH
             },
-            instance_id: self.profile.instance_id.clone(),
+            instance_id: self.config.instance_id.clone(),
             ..Default::default()
         }
     }
 
     /// Records a heartbeat without a response, which the coordinator may not have received.
     pub(super) fn unanswered(&mut self) {
-        self.told = SentFields::default();
+        self.sent = SentFields::default();
     }
 
     pub(super) fn answered(
@@ -237,18 +242,18 @@ impl Member {
                 self.epoch = response.member_epoch;
             }
             if let Some(assignment) = response.assignment {
-                let topics = assignment.topic_partitions.into_iter();
-                self.assigned(
-                    topics
-                        .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
-                        .collect(),
-                );
+                let partitions = assignment
+                    .topic_partitions
+                    .into_iter()
+                    .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+                    .collect();
+                self.set_target(partitions);
             }
-            return HeartbeatOutcome::Fine(Duration::from_millis(
-                u64::try_from(response.heartbeat_interval_ms).unwrap_or(0),
-            ));
+            let interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
+            return HeartbeatOutcome::Fine(Duration::from_millis(interval_ms));
         }
-        self.told = SentFields::default();
+
+        self.sent = SentFields::default();
         if code == ErrorCode::InvalidRegularExpression {
             let message = response.error_message.unwrap_or_default();
             let message = format!(
@@ -259,12 +264,13 @@ impl Member {
         classify_heartbeat_error(
             code,
             response.error_message,
-            &self.profile.group_id,
+            &self.config.group_id,
             NOT_SUPPORTED,
         )
     }
 
-    fn assigned(&mut self, partitions: Partitions) {
+    /// Records an assignment from the coordinator.
+    fn set_target(&mut self, partitions: Partitions) {
         if self
             .target
             .as_ref()
@@ -273,6 +279,7 @@ impl Member {
             let number = self.target.as_ref().map_or(0, |target| target.number + 1);
             self.target = Some(Assignment { number, partitions });
         }
+
         if self.target != self.current {
             self.state = MemberState::Reconciling;
         } else if matches!(self.state, MemberState::Reconciling | MemberState::Joining) {
@@ -282,19 +289,17 @@ impl Member {
 
     /// Returns the error for the user if a request cannot be sent in any version.
     pub(super) fn unsupported(&self, error: ClientError) -> ClientError {
-        match error.is_unsupported_version() {
-            true if self.told.regex.is_some() => {
-                let message = "The cluster does not support regular expressions resolution on the \
-                               broker side. It must be upgraded to use it.";
-                ApiError::new(ErrorCode::UnsupportedVersion, Some(message.to_owned())).into()
-            }
-            true => ApiError::new(
-                ErrorCode::UnsupportedVersion,
-                Some(NOT_SUPPORTED.to_owned()),
-            )
-            .into(),
-            false => error,
+        if !error.is_unsupported_version() {
+            return error;
         }
+
+        let message = if self.sent.regex.is_some() {
+            "The cluster does not support regular expressions resolution on the broker side. It \
+             must be upgraded to use it."
+        } else {
+            NOT_SUPPORTED
+        };
+        ApiError::new(ErrorCode::UnsupportedVersion, Some(message.to_owned())).into()
     }
 }
 

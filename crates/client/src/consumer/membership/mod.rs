@@ -4,9 +4,10 @@
 //! and the assignment in the response. [`member`] fills the requests and interprets the responses;
 //! [`Heartbeats`] decides when to send them, and this file applies an assignment.
 //!
-//! Invariants: revoking partitions requires a [`RevokePermission`] from a poll, and happens after
-//! any auto-commit and before the acknowledgement. An evicted member loses its partitions without
-//! these steps, and rejoins on a poll. Heartbeats continue as long as the consumer is a member.
+//! Invariants: revoking partitions requires a [`state::RevokePermission`] from a poll, and happens
+//! after any auto-commit and before the acknowledgement. An evicted member loses its partitions
+//! without these steps, and rejoins on a poll. Heartbeats continue as long as the consumer is a
+//! member.
 //!
 //! Source: `ConsumerMembershipManager`; KIP-848, KIP-345.
 
@@ -27,18 +28,20 @@ use tokio::time::Instant;
 
 use self::member::{Assignment, Member, MemberConfig, Partitions, SubscribedTopics};
 use super::commits::Positions;
-use super::state::{self, RevokePermission, Subscription};
+use super::state::{self, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::ClientError;
 use crate::group::WakeReason;
 use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction};
 
+/// An assignment from the coordinator that is being applied.
 struct Reconciliation {
     target: Assignment,
+    /// The part of `target` whose topic names are known. `assigned` is the same by name.
     resolved: Partitions,
     assigned: BTreeSet<TopicPartition>,
-    taken: BTreeSet<TopicPartition>,
+    revoked: BTreeSet<TopicPartition>,
     stage: ReconciliationStage,
 }
 
@@ -64,7 +67,7 @@ struct Membership {
 /// Runs until the consumer is closed, then leaves the group.
 pub(super) async fn run(shared: Arc<Shared>) {
     let settings = &shared.settings;
-    let profile = MemberConfig {
+    let config = MemberConfig {
         group_id: settings.group_id.clone().unwrap_or_default(),
         instance_id: settings.group_instance_id.clone(),
         rack_id: Some(settings.client_rack.clone()).filter(|rack| !rack.is_empty()),
@@ -72,12 +75,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
             .unwrap_or(i32::MAX),
         server_assignor: settings.group_remote_assignor.clone(),
     };
-    let group_id = profile.group_id.clone();
+    let group_id = config.group_id.clone();
+    let member_id = Uuid::random(&mut Random::from_entropy()).to_string();
     let membership = Membership {
-        member: Member::new(
-            profile,
-            Uuid::random(&mut Random::from_entropy()).to_string(),
-        ),
+        member: Member::new(config, member_id),
         commits: JoinSet::new(),
         lookups: JoinSet::new(),
         names: BTreeMap::new(),
@@ -85,6 +86,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         reconciliation: None,
         shared: Arc::clone(&shared),
     };
+
     let mut heartbeats = Heartbeats::new(shared.cluster.clone(), group_id, membership);
     tokio::select! {
         biased;
@@ -115,19 +117,20 @@ impl HeartbeatProtocol for Membership {
         let Some(wanted) = self.wanted() else {
             return MemberAction::Wait;
         };
-        if self.shared.is_idle() {
+        if self.shared.poll_timed_out() {
             tracing::warn!(
                 "the time between polls was longer than max.poll.interval.ms, which often means \
                  that too much time is spent on the records: leaving the group until the next poll"
             );
             return MemberAction::Leave;
         }
+
         self.reconcile();
         // Differs: Kafka's consumer waits for the heartbeat interval to report a new subscription.
-        let update = self.member.epoch().is_some() && self.member.has_changes(&wanted);
+        let resubscribed = self.member.epoch().is_some() && self.member.has_changes(&wanted);
         MemberAction::Stay {
             subscription: wanted,
-            has_changes: self.member.needs_heartbeat_now() || update,
+            has_changes: self.member.needs_heartbeat_now() || resubscribed,
         }
     }
 
@@ -157,11 +160,11 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> HeartbeatOutcome {
-        let heard = self.member.answered(response);
-        if matches!(heard, HeartbeatOutcome::Fine(_)) {
+        let outcome = self.member.answered(response);
+        if matches!(outcome, HeartbeatOutcome::Fine(_)) {
             self.publish();
         }
-        heard
+        outcome
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
@@ -212,6 +215,7 @@ impl Membership {
         state.member = member;
     }
 
+    /// Returns the subscription to send to the coordinator, or `None` if there is none.
     fn wanted(&self) -> Option<SubscribedTopics> {
         {
             let state = self.shared.state();
@@ -222,6 +226,7 @@ impl Membership {
                 });
             }
         }
+
         Some(SubscribedTopics {
             topics: self.shared.subscribed_topics()?,
             regex: None,
@@ -231,7 +236,10 @@ impl Membership {
     /// Resolves an assignment's topic ids to names. The flag is true if all were resolved.
     fn resolve(&mut self, target: &Assignment) -> (Partitions, BTreeSet<TopicPartition>, bool) {
         let metadata = self.shared.cluster.metadata();
-        let (mut resolved, mut named, mut complete) = (Partitions::new(), BTreeSet::new(), true);
+        let mut resolved = Partitions::new();
+        let mut named = BTreeSet::new();
+        let mut complete = true;
+
         for (id, partitions) in &target.partitions {
             if let Some(topic) = metadata.topic_by_id(*id) {
                 self.names.insert(*id, topic.name.clone());
@@ -251,6 +259,7 @@ impl Membership {
         (resolved, named, complete)
     }
 
+    /// Returns whether the pending assignment has topic ids whose names are yet to be requested.
     fn needs_lookup(&self) -> bool {
         let unknown = |target: &Assignment| {
             target
@@ -263,11 +272,13 @@ impl Membership {
             && self.member.pending_assignment().is_some_and(unknown)
     }
 
+    /// Requests the names of an assignment's unknown topics, unless that was just done.
     fn look_up(&mut self, target: &Assignment) {
         let now = Instant::now();
         if !self.lookups.is_empty() || self.next_lookup > now {
             return;
         }
+
         self.next_lookup = now + self.shared.cluster.backoff().pause(0);
         let ids: Vec<Uuid> = target
             .partitions
@@ -288,17 +299,18 @@ impl Membership {
         let Some(target) = self.member.pending_assignment().cloned() else {
             return;
         };
+
         // If the old assignment still waits for a poll, the newer one replaces it.
-        if self
+        let is_outdated = self
             .reconciliation
             .as_ref()
-            .is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target)
-            && self.shared.state().cancel_rebalance()
-        {
+            .is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target);
+        if is_outdated && self.shared.state().cancel_rebalance() {
             self.shared.wake.notify_one();
             self.shared.ready.notify_waiters();
             self.reconciliation = None;
         }
+
         if self.reconciliation.is_none() {
             let (resolved, assigned, complete) = self.resolve(&target);
             if !complete {
@@ -308,10 +320,9 @@ impl Membership {
                     return;
                 }
             }
-            if let Some(current) = self
-                .member
-                .current()
-                .filter(|current| current.partitions == resolved)
+
+            if let Some(current) = self.member.current()
+                && current.partitions == resolved
             {
                 // Apply a partial assignment only once; the other names may resolve slowly.
                 if !current.is_part_of(&target) {
@@ -319,39 +330,35 @@ impl Membership {
                 }
                 return;
             }
+
             let owned: BTreeSet<TopicPartition> =
                 self.shared.state().assigned().keys().cloned().collect_set();
-            let taken: BTreeSet<TopicPartition> =
+            let revoked: BTreeSet<TopicPartition> =
                 owned.difference(&assigned).cloned().collect_set();
-            let stage = if taken.is_empty() && self.shared.settings.auto_commit_interval.is_none() {
+            // A poll is only needed to revoke partitions or to commit positions.
+            let stage = if revoked.is_empty() && self.shared.settings.auto_commit_interval.is_none()
+            {
                 ReconciliationStage::Done
             } else {
-                self.shared.request_permission(taken.clone());
+                self.shared.request_permission(revoked.clone());
                 ReconciliationStage::Waiting
             };
             self.reconciliation = Some(Reconciliation {
                 target,
                 resolved,
                 assigned,
-                taken,
+                revoked,
                 stage,
             });
         }
-        let granted = {
-            let mut state = self.shared.state();
-            match std::mem::take(&mut state.permission) {
-                RevokePermission::Granted(positions) => Some(positions),
-                other => {
-                    state.permission = other;
-                    None
-                }
-            }
-        };
+
+        let granted = self.shared.state().permission.take_granted();
+
         let Some(reconciliation) = &mut self.reconciliation else {
             return;
         };
-        if let Some(positions) =
-            granted.filter(|_| reconciliation.stage == ReconciliationStage::Waiting)
+        if let Some(positions) = granted
+            && reconciliation.stage == ReconciliationStage::Waiting
         {
             reconciliation.stage = ReconciliationStage::Done;
             if self.shared.settings.auto_commit_interval.is_some() && !positions.is_empty() {
@@ -359,11 +366,12 @@ impl Membership {
                 self.commit(positions);
             }
         }
+
         if let Some(reconciliation) = self
             .reconciliation
             .take_if(|it| it.stage == ReconciliationStage::Done)
         {
-            self.take_over(reconciliation);
+            self.complete_reconciliation(reconciliation);
         }
     }
 
@@ -378,12 +386,13 @@ impl Membership {
         });
     }
 
-    fn take_over(&mut self, reconciliation: Reconciliation) {
+    /// Switches to the new assignment, which the next heartbeat acknowledges.
+    fn complete_reconciliation(&mut self, reconciliation: Reconciliation) {
         let Reconciliation {
             target,
             resolved,
             assigned,
-            taken,
+            revoked,
             ..
         } = reconciliation;
         let added: Vec<TopicPartition> = {
@@ -400,12 +409,14 @@ impl Membership {
             state.next_auto_commit = None;
             added
         };
+
         self.names.retain(|id, _| resolved.contains_key(id));
         self.member.reconciled(&target, resolved);
+
         self.shared.wake.notify_one();
         self.shared.ready.notify_waiters();
         self.shared
-            .tell(RebalanceEvent::Revoked(taken.into_iter().collect()));
-        self.shared.tell(RebalanceEvent::Assigned(added));
+            .notify_listener(RebalanceEvent::Revoked(revoked.into_iter().collect()));
+        self.shared.notify_listener(RebalanceEvent::Assigned(added));
     }
 }

@@ -15,7 +15,9 @@ struct Builder<'a> {
     disputed: BTreeSet<TopicPartition>,
     /// Partitions that a member owned above its quota or outside its rack. It may get them back.
     maybe_revoked: HashMap<TopicPartition, &'a str>,
+    /// The members with fewer than `min` partitions.
     under_min: Vec<&'a str>,
+    /// The members with `min` partitions that may get one more.
     at_min: Vec<&'a str>,
     min: usize,
     max: usize,
@@ -23,6 +25,7 @@ struct Builder<'a> {
     expected_over: usize,
     over: usize,
     assignment: Assignment,
+    /// The partitions that change owners, with their new owners.
     moving: BTreeMap<TopicPartition, String>,
 }
 
@@ -50,16 +53,19 @@ pub(super) fn assign(
             .collect_map(),
         moving: BTreeMap::new(),
     };
+
     let mut assigned = BTreeSet::new();
     for (member, owned) in claims.owned {
         builder.keep_owned(member, owned, &mut assigned);
     }
+
     let mut unassigned: Vec<TopicPartition> = Vec::with_capacity(total - assigned.len().min(total));
     for (topic, partitions) in topics {
         let all = (0..partitions.len())
             .map(|partition| TopicPartition::new(topic.as_str(), partition as i32));
         unassigned.extend(all.filter(|partition| !assigned.contains(partition)));
     }
+
     builder.under_min.sort_unstable();
     builder.at_min.sort_unstable();
     unassigned
@@ -73,6 +79,7 @@ pub(super) fn assign(
 }
 
 impl<'a> Builder<'a> {
+    /// Lets a member keep the partitions that it owns, up to its quota.
     fn keep_owned(
         &mut self,
         member: &'a str,
@@ -86,6 +93,7 @@ impl<'a> Builder<'a> {
             .extend(far.into_iter().map(|partition| (partition, member)));
         kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
+
         let quota = if kept.len() < self.min {
             self.under_min.push(member);
             kept.len()
@@ -101,6 +109,7 @@ impl<'a> Builder<'a> {
             }
             self.min
         };
+
         for partition in kept.split_off(quota) {
             self.maybe_revoked.insert(partition, member);
         }
@@ -127,6 +136,7 @@ impl<'a> Builder<'a> {
 }
 
 impl Builder<'_> {
+    /// Returns the index of the next member, from `first` on, in one of the partition's racks.
     fn near(&self, partition: &TopicPartition, members: &[&str], first: usize) -> Option<usize> {
         let mut order = (0..members.len()).map(|at| (first + at) % members.len());
         order.find(|at| self.racks.is_in_rack(members[*at], partition))
@@ -151,6 +161,7 @@ impl Builder<'_> {
             self.add(partition, member);
             return true;
         }
+
         let Some(at) = self.near(partition, &self.at_min, 0) else {
             return false;
         };
@@ -183,6 +194,7 @@ impl Builder<'_> {
                 debug_assert!(false, "no member has room for {partition}");
                 return;
             };
+
             let count = self.add(partition, member);
             if count == self.min && from_under {
                 self.under_min.remove(at);

@@ -35,6 +35,7 @@ struct Movements<'a> {
 #[derive(Default)]
 struct JavaOrderedSet {
     partitions: Vec<TopicPartition>,
+    /// The largest size so far, which determines the capacity of Java's table.
     most: usize,
 }
 
@@ -114,7 +115,8 @@ pub(super) fn assign(
     racks: &Racks<'_>,
     claims: OwnershipClaims<'_>,
 ) -> Assignment {
-    let mut before: HashMap<TopicPartition, (&str, i32)> = HashMap::new();
+    // The most recent owner of each partition, among the members that missed the last generation.
+    let mut previous_owners: HashMap<TopicPartition, (&str, i32)> = HashMap::new();
     for (member, previous) in members.iter().zip(previous) {
         let generation = match previous.generation {
             Some(generation) if generation < claims.max_generation => generation,
@@ -122,7 +124,7 @@ pub(super) fn assign(
             _ => continue,
         };
         for partition in &previous.partitions {
-            let newest = before
+            let newest = previous_owners
                 .entry(partition.clone())
                 .or_insert((&member.id, generation));
             if generation > newest.1 {
@@ -130,6 +132,7 @@ pub(super) fn assign(
             }
         }
     }
+
     let mut members_of: BTreeMap<&str, Vec<&str>> = topics
         .keys()
         .map(|topic| (topic.as_str(), Vec::new()))
@@ -144,6 +147,7 @@ pub(super) fn assign(
             }
         }
     }
+
     let owner = claims
         .owned
         .iter()
@@ -160,6 +164,8 @@ pub(super) fn assign(
         order: BTreeSet::new(),
         movements: Movements::default(),
     };
+
+    // Partitions of topics with fewer subscribers come first.
     let mut by_demand: Vec<&str> = topics.keys().map(String::as_str).collect();
     by_demand
         .shared_sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
@@ -167,6 +173,8 @@ pub(super) fn assign(
         .into_iter()
         .flat_map(|topic| builder.partitions(topic))
         .collect();
+
+    // Members keep what they own, unless they have unsubscribed or are in another rack.
     let mut kept = BTreeSet::new();
     let mut revoked = false;
     for member in members {
@@ -181,6 +189,7 @@ pub(super) fn assign(
         });
         kept.extend(list.iter().cloned());
     }
+
     let unassigned: Vec<TopicPartition> = all
         .iter()
         .filter(|partition| !kept.contains(partition))
@@ -191,7 +200,8 @@ pub(super) fn assign(
         .iter()
         .map(|(member, list)| (list.len(), *member))
         .collect();
-    builder.balance(&before, all, unassigned, revoked);
+
+    builder.balance(&previous_owners, all, unassigned, revoked);
     builder
         .current
         .into_iter()
@@ -216,7 +226,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the largest number of partitions that a member could have.
-    fn most(&self, member: &str) -> usize {
+    fn max_partitions(&self, member: &str) -> usize {
         let Some(topics) = self.topics_of.get(member) else {
             return 0;
         };
@@ -237,7 +247,7 @@ impl<'a> Builder<'a> {
 
     fn can_change(&self, member: &str) -> bool {
         let current = self.current.get(member).map_or(&[][..], Vec::as_slice);
-        current.len() < self.most(member)
+        current.len() < self.max_partitions(member)
             || current
                 .iter()
                 .any(|partition| self.can_move(&partition.topic))
@@ -253,6 +263,7 @@ impl<'a> Builder<'a> {
         let Some(&(count, member)) = self.order.iter().find(fits) else {
             return false;
         };
+
         self.order.remove(&(count, member));
         self.current
             .entry(member)
@@ -265,7 +276,7 @@ impl<'a> Builder<'a> {
 
     fn balance(
         &mut self,
-        before: &HashMap<TopicPartition, (&'a str, i32)>,
+        previous_owners: &HashMap<TopicPartition, (&'a str, i32)>,
         mut all: Vec<TopicPartition>,
         mut unassigned: Vec<TopicPartition>,
         revoked: bool,
@@ -278,6 +289,7 @@ impl<'a> Builder<'a> {
         for partition in &to_place {
             self.place(partition, false);
         }
+
         // Skip single-subscriber partitions, and members whose assignment cannot change.
         all.retain(|partition| self.can_move(&partition.topic));
         unassigned.retain(|partition| self.can_move(&partition.topic));
@@ -292,11 +304,14 @@ impl<'a> Builder<'a> {
             self.order.remove(&(self.count(member), member));
             aside.extend(self.current.remove_entry(member));
         }
-        let (current, owner) = (self.current.clone(), self.owner.clone());
+
+        // Keep a copy, to undo the moves if they do not improve the balance.
+        let current = self.current.clone();
+        let owner = self.owner.clone();
         if !revoked {
-            self.reassign(&unassigned, before);
+            self.reassign(&unassigned, previous_owners);
         }
-        let moved = self.reassign(&all, before);
+        let moved = self.reassign(&all, previous_owners);
         if !initial && moved && imbalance_score(&self.current) >= imbalance_score(&current) {
             self.current = current;
             self.owner = owner;
@@ -304,6 +319,7 @@ impl<'a> Builder<'a> {
         self.current.extend(aside);
     }
 
+    /// Returns whether no member could take a partition from one that has at least two more.
     fn is_balanced(&self) -> bool {
         let (Some((least, _)), Some((most, _))) = (self.order.first(), self.order.last()) else {
             return true;
@@ -311,13 +327,14 @@ impl<'a> Builder<'a> {
         if least + 1 >= *most {
             return true;
         }
+
         let owners: HashMap<&TopicPartition, &str> = self
             .current
             .iter()
             .flat_map(|(member, list)| list.iter().map(|partition| (partition, *member)))
             .collect();
         for (count, member) in &self.order {
-            if *count == self.most(member) {
+            if *count == self.max_partitions(member) {
                 continue;
             }
             for topic in self.topics_of.get(member).into_iter().flatten() {
@@ -333,10 +350,11 @@ impl<'a> Builder<'a> {
         true
     }
 
+    /// Moves these partitions until no move helps. Returns whether any was moved.
     fn reassign(
         &mut self,
         partitions: &[TopicPartition],
-        before: &HashMap<TopicPartition, (&'a str, i32)>,
+        previous_owners: &HashMap<TopicPartition, (&'a str, i32)>,
     ) -> bool {
         let mut any = false;
         loop {
@@ -349,7 +367,7 @@ impl<'a> Builder<'a> {
                     continue;
                 };
                 let count = self.count(member);
-                if let Some((previous, _)) = before.get(partition)
+                if let Some((previous, _)) = previous_owners.get(partition)
                     && self.current.contains_key(previous)
                     && count > self.count(previous) + 1
                 {
@@ -357,19 +375,20 @@ impl<'a> Builder<'a> {
                     modified = true;
                     continue;
                 }
-                let others = self
+
+                let mut subscribers = self
                     .members_of
                     .get(partition.topic.as_str())
                     .into_iter()
                     .flatten();
-                if others
-                    .into_iter()
+                if subscribers
                     .any(|other| self.current.contains_key(other) && count > self.count(other) + 1)
                 {
                     self.move_to_least_loaded(partition);
                     modified = true;
                 }
             }
+
             any |= modified;
             if !modified {
                 return any;
@@ -396,6 +415,7 @@ impl<'a> Builder<'a> {
         let Some(&from) = self.owner.get(&partition) else {
             return;
         };
+
         self.order.remove(&(self.count(from), from));
         self.order.remove(&(self.count(to), to));
         self.movements.moved(&partition, from, to);

@@ -52,6 +52,7 @@ impl<'a> Racks<'a> {
         if of_members.is_empty() {
             return Racks::default();
         }
+
         let mut racks = Racks::default();
         for (topic, partitions) in topics {
             for (partition, near) in partitions.iter().enumerate() {
@@ -64,6 +65,7 @@ impl<'a> Racks<'a> {
                 racks.of_partitions.insert(partition, near);
             }
         }
+
         let member_racks = of_members.values().copied().collect();
         if is_rack_aware(&member_racks, topics.values().flatten()) {
             racks.of_members = of_members;
@@ -109,6 +111,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
         .collect();
     let racks = Racks::new(topics, members);
     let claims = claims(topics, members, &previous);
+
     let (mut assignment, moving) = if claims.same_subscriptions {
         constrained::assign(topics, &racks, claims)
     } else {
@@ -120,6 +123,8 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
         };
         (assignment, moving)
     };
+
+    // A partition that changes owners stays unassigned until its old owner has revoked it.
     if kind == Kind::Cooperative {
         for (partition, member) in moving {
             if let Some(list) = assignment.get_mut(&member) {
@@ -130,6 +135,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
     assignment
 }
 
+/// Collects the members' claims. If two claim a partition, the higher generation wins.
 fn claims<'a>(
     topics: &TopicRacks,
     members: &'a [Member],
@@ -141,6 +147,7 @@ fn claims<'a>(
         same_subscriptions: true,
         max_generation: NO_GENERATION,
     };
+
     let mut wanted: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
     for (at, (member, before)) in members.iter().zip(previous).enumerate() {
@@ -154,9 +161,11 @@ fn claims<'a>(
         {
             claims.same_subscriptions = false;
         }
+
         let generation = before.generation.unwrap_or(NO_GENERATION);
         claims.max_generation = claims.max_generation.max(generation);
         claims.owned.push((&member.id, Vec::new()));
+
         for partition in before
             .partitions
             .iter()
@@ -167,6 +176,7 @@ fn claims<'a>(
                 owners.insert(partition.clone(), at);
                 continue;
             };
+
             // Kafka compares with the generation in the subscription itself, which can be lower
             // than the one in the sticky assignor's user data.
             let other_generation = members[other].generation.unwrap_or(NO_GENERATION);
@@ -184,6 +194,7 @@ fn claims<'a>(
             owners.insert(partition.clone(), at);
         }
     }
+
     // Java keeps the claims in a separate hash map, filled in member order.
     sort_as_map(&mut claims.owned, |(member, _)| *member);
     claims
@@ -214,6 +225,7 @@ fn transferring_partitions(
                 .map(|partition| (*partition).clone()),
         );
     }
+
     added.retain(|partition, _| revoked.contains(partition));
     added
 }
@@ -256,6 +268,7 @@ pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) ->
             .or_default()
             .push(partition.partition);
     }
+
     let mut bytes = BytesMut::new();
     bytes.put_i32(topics.len() as i32);
     for (topic, partitions) in topics {
@@ -263,9 +276,9 @@ pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) ->
         bytes.put_i16(topic.len() as i16);
         bytes.put_slice(topic.as_bytes());
         bytes.put_i32(partitions.len() as i32);
-        partitions
-            .into_iter()
-            .for_each(|partition| bytes.put_i32(partition));
+        for partition in partitions {
+            bytes.put_i32(partition);
+        }
     }
     bytes.put_i32(generation);
     bytes.freeze()
@@ -279,6 +292,7 @@ fn read_user_data(bytes: Bytes) -> Result<PreviousAssignment, DecodeError> {
         Ok((topic, partitions))
     })?;
     let generation = reader.i32().ok();
+
     let partitions = topics.into_iter().flat_map(|(topic, partitions)| {
         partitions
             .into_iter()
