@@ -112,7 +112,7 @@ pub struct Heartbeats<P: HeartbeatProtocol> {
     group_id: String,
     protocol: P,
     /// Whether a heartbeat was sent since the member last left.
-    known: bool,
+    may_have_joined: bool,
     in_flight: JoinSet<Result<P::Response, ClientError>>,
     next_beat: Instant,
     failures: u32,
@@ -125,7 +125,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
             cluster,
             group_id,
             protocol,
-            known: false,
+            may_have_joined: false,
             in_flight: JoinSet::new(),
             next_beat: Instant::now(),
             failures: 0,
@@ -139,6 +139,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
             while self.protocol.wait_to_join().await == WakeReason::Leave {
                 self.leave_and_drop_assignment().await;
             }
+
             self.next_beat = Instant::now();
             match self.stay().await {
                 NextStep::Wait => {}
@@ -149,9 +150,10 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
 
     /// Leaves the group if the member may have joined. Idempotent.
     pub async fn leave(&mut self) {
-        if !std::mem::take(&mut self.known) {
+        if !std::mem::take(&mut self.may_have_joined) {
             return;
         }
+
         let sent = send(
             self.cluster.clone(),
             self.group_id.clone(),
@@ -185,12 +187,12 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                     return NextStep::Wait;
                 }
             };
+
             let now = Instant::now();
-            if self.in_flight.is_empty()
-                && (self.next_beat <= now || (self.failures == 0 && has_changes))
-            {
+            let is_due = self.next_beat <= now || (self.failures == 0 && has_changes);
+            if self.in_flight.is_empty() && is_due {
                 let request = self.protocol.heartbeat(subscription);
-                self.known = true;
+                self.may_have_joined = true;
                 let sent = send(self.cluster.clone(), self.group_id.clone(), request);
                 if !P::WORKS_DURING_HEARTBEAT {
                     let answer = sent.await;
@@ -201,6 +203,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 }
                 self.in_flight.spawn(sent);
             }
+
             let next_beat = if self.in_flight.is_empty() {
                 self.next_beat
             } else {
@@ -233,7 +236,8 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         if self.failures == 0 {
             self.retry_timer.reset();
         }
-        let on_heartbeat_result = match answer {
+
+        let outcome = match answer {
             Ok(response) => self.protocol.answered(response),
             Err(error) => {
                 let error = self.protocol.unanswered(error);
@@ -247,7 +251,8 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 }
             }
         };
-        match on_heartbeat_result {
+
+        match outcome {
             HeartbeatOutcome::Fine(interval) => {
                 self.failures = 0;
                 self.next_beat = Instant::now() + interval;
@@ -264,21 +269,23 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
                 };
             }
             HeartbeatOutcome::Fatal(error) => {
-                self.known = false;
+                self.may_have_joined = false;
                 self.protocol.on_fatal(error);
                 return Some(NextStep::End);
             }
             HeartbeatOutcome::FindCoordinator => {
-                self.retry_timer
-                    .failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorNotAvailable.into()));
+                let cause = cause.unwrap_or_else(|| ErrorCode::CoordinatorNotAvailable.into());
+                self.retry_timer.failed(&cause);
                 self.cluster
                     .forget_coordinator(CoordinatorKind::Group, &self.group_id);
             }
             HeartbeatOutcome::Nonfatal(error) => self.protocol.on_error(error),
-            HeartbeatOutcome::Retry => self
-                .retry_timer
-                .failed(&cause.unwrap_or_else(|| ErrorCode::CoordinatorLoadInProgress.into())),
+            HeartbeatOutcome::Retry => {
+                let cause = cause.unwrap_or_else(|| ErrorCode::CoordinatorLoadInProgress.into());
+                self.retry_timer.failed(&cause);
+            }
         }
+
         self.next_beat = Instant::now() + self.cluster.backoff().pause(self.failures);
         self.failures = self.failures.saturating_add(1);
         None
@@ -314,13 +321,10 @@ pub fn classify_heartbeat_error(
         ErrorCode::UnsupportedVersion => {
             HeartbeatOutcome::Fatal(ApiError::new(code, Some(not_supported.to_owned())).into())
         }
-        ErrorCode::GroupAuthorizationFailed => HeartbeatOutcome::Fatal(
-            ApiError::new(
-                code,
-                Some(format!("Not authorized to access group: {group_id}")),
-            )
-            .into(),
-        ),
+        ErrorCode::GroupAuthorizationFailed => {
+            let message = format!("Not authorized to access group: {group_id}");
+            HeartbeatOutcome::Fatal(ApiError::new(code, Some(message)).into())
+        }
         code => HeartbeatOutcome::Fatal(ApiError::new(code, message).into()),
     }
 }

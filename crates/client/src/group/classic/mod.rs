@@ -158,14 +158,26 @@ impl Group {
             if self.member_id.is_empty() || self.settings.group_instance_id.is_some() {
                 return;
             }
+
             let group = &self.settings.group_id;
             match timeout(JOIN_TIMEOUT_MARGIN, self.send_leave(reason)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    tracing::warn!(target: LOGGER, %error, group, "failed to leave the group; the coordinator will wait for the session timeout");
+                    tracing::warn!(
+                        target: LOGGER,
+                        %error,
+                        group,
+                        "failed to leave the group; the coordinator will wait for the session \
+                         timeout"
+                    );
                 }
                 Err(_) => {
-                    tracing::warn!(target: LOGGER, group, "timed out leaving the group; the coordinator may wait for the session timeout")
+                    tracing::warn!(
+                        target: LOGGER,
+                        group,
+                        "timed out leaving the group; the coordinator may wait for the session \
+                         timeout"
+                    );
                 }
             }
         })
@@ -178,7 +190,9 @@ impl Group {
     ) -> Result<HeartbeatStatus, NextStep> {
         tokio::select! {
             () = protocol.wake().notified() => Ok(HeartbeatStatus::Fine),
-            () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, Use::Coordinator).await,
+            () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => {
+                self.beat(protocol, Use::Coordinator).await
+            }
         }
     }
 
@@ -221,11 +235,14 @@ impl Group {
         let response = self.send_join(protocol).await?;
         self.set_member(protocol, response.member_id.clone(), response.generation_id);
         protocol.on_joined();
+
         let name = response.protocol_name.clone().unwrap_or_default();
-        let assignments = match response.leader == response.member_id {
-            true => protocol.on_leader_elected(self, &response).await?,
-            false => Vec::new(),
+        let assignments = if response.leader == response.member_id {
+            protocol.on_leader_elected(self, &response).await?
+        } else {
+            Vec::new()
         };
+
         let assignment = self.sync(protocol, &name, assignments).await?;
         protocol.on_join_complete(self, &name, assignment).await
     }
@@ -255,6 +272,8 @@ impl Group {
             reason: Some(self.reason.to_owned()),
             ..Default::default()
         };
+
+        // The coordinator holds the response until all members have joined.
         let limit = (self.settings.rebalance_timeout + JOIN_TIMEOUT_MARGIN)
             .max(self.cluster.request_timeout());
         let response = self
@@ -263,6 +282,7 @@ impl Group {
             .send_within(&request, limit)
             .await
             .map_err(ClientError::from)?;
+
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => Ok(response),
             ErrorCode::MemberIdRequired => {
@@ -300,16 +320,19 @@ impl Group {
             assignments: assignments.into_iter().map(assigned).collect(),
             ..Default::default()
         };
+
         let answer = self
             .connection(Use::Coordinator)
             .await?
             .start(&request)
             .map_err(ClientError::from)?
             .answer();
+        // The response waits for the leader's assignment, so heartbeats use another connection.
         let synced = self
             .heartbeat_on(protocol, Use::General, answer)
             .await?
             .map_err(ClientError::from)?;
+
         match ErrorCode::from_code(synced.error_code) {
             ErrorCode::None => Ok(synced.assignment),
             ErrorCode::RebalanceInProgress => Err(NextStep::Join.into()),
@@ -340,6 +363,7 @@ impl Group {
             protocol.on_error(error);
             return NextStep::End;
         }
+
         let fatal = !error.recovery().is_retriable();
         tracing::debug!(target: LOGGER, %error, "joining the group failed");
         if failures == 0 {
@@ -350,6 +374,7 @@ impl Group {
         } else {
             self.join_timer.failed(&error);
         }
+
         sleep(self.cluster.backoff().pause(failures)).await;
         if fatal {
             NextStep::Wait
@@ -393,7 +418,9 @@ impl Group {
                     return Ok(done);
                 }
                 // Ignore a rebalance here: a later response reports it again.
-                () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => self.beat(protocol, beats).await?,
+                () = sleep_until(self.last_beat + self.settings.heartbeat_interval) => {
+                    self.beat(protocol, beats).await?
+                }
             };
         }
     }
@@ -410,6 +437,7 @@ impl Group {
             if self.generation < 0 {
                 return Err(NextStep::Wait);
             }
+
             let error = match self.send_heartbeat(use_).await {
                 Ok(ErrorCode::None) => return Ok(HeartbeatStatus::Fine),
                 Ok(ErrorCode::RebalanceInProgress) => return Ok(HeartbeatStatus::Rebalancing),
@@ -430,12 +458,14 @@ impl Group {
                 Err(ClientError::TimedOut { .. }) => ErrorCode::CoordinatorNotAvailable.into(),
                 Err(error) => error,
             };
+
             tracing::debug!(target: LOGGER, %error, "a heartbeat failed");
             self.recover(&error);
             if !error.recovery().is_retriable() {
                 protocol.on_error(error);
                 return Ok(HeartbeatStatus::Fine);
             }
+
             // Retry before the regular interval: a new coordinator times the session from the
             // member's first request.
             let pause = self.cluster.backoff().pause(0);
@@ -454,6 +484,7 @@ impl Group {
             group_instance_id: self.settings.group_instance_id.clone(),
             ..Default::default()
         };
+
         // Give up on an unresponsive coordinator when the session expires. Its successor has
         // restarted the session timer, and the member must find it before that expires too.
         let session = self.settings.session_timeout;
@@ -485,6 +516,7 @@ impl Group {
         } else {
             request.member_id = self.member_id.clone();
         }
+
         connection.send_at(&request, version).await?;
         Ok(())
     }
