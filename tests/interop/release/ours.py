@@ -62,13 +62,13 @@ def worker_configs(names: Iterable[str]) -> Facts:
         if key.startswith("config admin "):
             yield key.replace("admin", "worker", 1), value
     keys, without_effect = source("connect/core/src/config/worker_keys.rs").split("const IGNORED_KEYS")
-    beginnings = tuple(re.findall(r'\("([\w.]+)",', without_effect))
+    beginnings = tuple(re.findall(r'\(\s*"([\w.]+)",', without_effect))
     of_rest = source("connect/server/src/rest/config.rs").split("fn is_rest_key")[0]
     for name in names:
         if name.startswith(beginnings) or f'"{name}"' in of_rest:
             yield f"config worker {name}", UNTYPED
-    for name, kind, rest in re.findall(r'new\("([\w.]+)", (\w+),(.*?)(?=ConfigKey::|\];)', keys, re.DOTALL):
-        default = re.search(r'\.default\("([^"]*)"', rest)
+    for name, kind, rest in re.findall(r'new\(\s*"([\w.]+)",\s+(\w+),(.*?)(?=ConfigKey::|\];)', keys, re.DOTALL):
+        default = re.search(r'\.default\(\s*"([^"]*)"', rest)
         yield f"config worker {name}", typed(kind, default[1] if default else None)
 
 
