@@ -97,6 +97,7 @@ impl GenerateOptions {
         let Some(source) = options.value("generate")? else {
             return Ok(None);
         };
+
         options.conflict(
             "generate",
             &[
@@ -109,11 +110,12 @@ impl GenerateOptions {
             ],
         )?;
         options.conflict("generate-key", &["key"])?;
+
         let quickstart = quickstarts::find(source);
         let model = match (source, options.value("sample")?) {
             ("", None) => GeneratorSource::Encoding,
-            ("", Some(sample)) => GeneratorSource::Samples(samples(sample)?),
-            (_, None) => GeneratorSource::Schema(schema(source, &quickstart)?),
+            ("", Some(sample)) => GeneratorSource::Samples(read_samples(sample)?),
+            (_, None) => GeneratorSource::Schema(load_schema(source, &quickstart)?),
             (_, Some(_)) => {
                 return Err(Usage::new(
                     "--sample takes the place of the source; write --generate --sample FILE",
@@ -121,10 +123,11 @@ impl GenerateOptions {
                 .into());
             }
         };
-        let usual_key = quickstart
+        let default_key = quickstart
             .ok()
             .map(|quickstart| quickstart.key_field)
             .filter(|_| !options.has("key"));
+
         let count = options.parsed("count")?;
         let rate = options
             .parsed::<f64>("rate")?
@@ -132,9 +135,10 @@ impl GenerateOptions {
         if rate.is_some_and(|rate| !(MIN_RATE..f64::INFINITY).contains(&rate)) {
             return Err(Usage::new("--rate takes a number above 0, such as 100 or 0.5").into());
         }
+
         let key_field = options
             .value("generate-key")?
-            .or(usual_key)
+            .or(default_key)
             .map(str::to_owned);
         Ok(Some(GenerateOptions {
             model,
@@ -147,7 +151,11 @@ impl GenerateOptions {
     }
 }
 
-fn schema(source: &str, quickstart: &Result<&Quickstart, String>) -> anyhow::Result<LocalSchema> {
+/// Loads the schema that `--generate` names: a quickstart, or else a file.
+fn load_schema(
+    source: &str,
+    quickstart: &Result<&Quickstart, String>,
+) -> anyhow::Result<LocalSchema> {
     match quickstart {
         Ok(quickstart) => Ok(LocalSchema::new(
             SchemaType::Avro,
@@ -171,14 +179,17 @@ fn schema(source: &str, quickstart: &Result<&Quickstart, String>) -> anyhow::Res
     }
 }
 
-fn samples(argument: &str) -> anyhow::Result<String> {
+/// Returns the text of `--sample`, which is a JSON object or the name of a file.
+fn read_samples(argument: &str) -> anyhow::Result<String> {
     if argument.trim_start().starts_with('{') {
         return Ok(argument.to_owned());
     }
+
     let mut bytes = Vec::new();
-    let read = File::open(argument)
-        .and_then(|file| file.take(TEXT_BYTES as u64 + 1).read_to_end(&mut bytes));
-    if read.with_context(|| format!("cannot read {argument}"))? > TEXT_BYTES {
+    let length = File::open(argument)
+        .and_then(|file| file.take(TEXT_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .with_context(|| format!("cannot read {argument}"))?;
+    if length > TEXT_BYTES {
         return Err(
             Failure::new(format!("{argument} has more than {} MiB", TEXT_BYTES >> 20))
                 .advise("take fewer samples")
@@ -205,8 +216,10 @@ pub(super) struct RecordGenerator {
     keys: KeySource,
     random: Random,
     /// The number of records left to generate, or `None` if unlimited.
-    left: Option<u64>,
-    pause: Option<Duration>,
+    remaining: Option<u64>,
+    /// The time between two records, or `None` if the rate is unlimited.
+    interval: Option<Duration>,
+    /// When the next record is due.
     due: Option<Instant>,
 }
 
@@ -217,35 +230,33 @@ impl RecordGenerator {
         generation: &GenerateOptions,
         encodings: [Option<&LocalSchema>; 2],
     ) -> anyhow::Result<RecordGenerator> {
-        let [of_keys, of_values] = encodings;
+        let [key_schema, value_schema] = encodings;
         let values = match &generation.model {
             GeneratorSource::Samples(text) => {
-                let made = of_values.map_or_else(
-                    || Generator::from_samples(text),
-                    |it| Generator::from_samples_and_schema(text, &*it.parsed),
-                );
-                made.map_err(|reason| Failure::new(format!("--sample: {reason}")))?
+                let generator = match value_schema {
+                    Some(schema) => Generator::from_samples_and_schema(text, &*schema.parsed),
+                    None => Generator::from_samples(text),
+                };
+                generator.map_err(|reason| Failure::new(format!("--sample: {reason}")))?
             }
             GeneratorSource::Schema(schema) => {
-                let is_avro = of_values
+                let is_avro = value_schema
                     .is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
-                generator(
-                    session,
-                    schema,
-                    if is_avro {
-                        UnionEncoding::Named
-                    } else {
-                        UnionEncoding::Bare
-                    },
-                )?
+                let unions = if is_avro {
+                    UnionEncoding::Named
+                } else {
+                    UnionEncoding::Bare
+                };
+                generator(session, schema, unions)?
             }
-            GeneratorSource::Encoding => generator(
-                session,
-                of_values.context("--generate needs a source or the values' schema")?,
-                UnionEncoding::Named,
-            )?,
+            GeneratorSource::Encoding => {
+                let schema =
+                    value_schema.context("--generate needs a source or the values' schema")?;
+                generator(session, schema, UnionEncoding::Named)?
+            }
         };
-        let keys = match (&generation.key_field, of_keys) {
+
+        let keys = match (&generation.key_field, key_schema) {
             (Some(name), _) if !values.has_field(name) => {
                 return Err(Usage(format!(
                     "--generate-key: the records have no top-level field '{}'",
@@ -255,13 +266,14 @@ impl RecordGenerator {
             }
             (Some(name), _) => KeySource::Field {
                 name: name.clone(),
-                as_json: of_keys.is_some(),
+                as_json: key_schema.is_some(),
             },
             (None, Some(schema)) if !generation.has_fixed_key => {
                 KeySource::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?))
             }
             (None, _) => KeySource::None,
         };
+
         if let (None, Some(rate)) = (generation.count, generation.rate)
             && session.terminals.stderr
             && !session.quiet()
@@ -270,29 +282,31 @@ impl RecordGenerator {
                 "generating {rate} records per second; press Ctrl-C to stop"
             ));
         }
+
         let random = generation.seed.map_or_else(Random::from_entropy, |seed| {
             Random::new(seed.cast_unsigned())
         });
-        let pause = generation
+        let interval = generation
             .rate
             .map(|rate| Duration::from_secs_f64(1.0 / rate));
         Ok(RecordGenerator {
             values,
             keys,
             random,
-            left: generation.count,
-            pause,
+            remaining: generation.count,
+            interval,
             due: None,
         })
     }
 
     /// Waits until the next record is due, and returns its key and value, or `None` after the last.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<(Option<String>, String)>> {
-        if self.left == Some(0) {
+        if self.remaining == Some(0) {
             return Ok(None);
         }
-        self.left = self.left.map(|left| left - 1);
-        if let Some(pause) = self.pause {
+        self.remaining = self.remaining.map(|remaining| remaining - 1);
+
+        if let Some(interval) = self.interval {
             let now = Instant::now();
             let due = self
                 .due
@@ -301,8 +315,9 @@ impl RecordGenerator {
             if due > now {
                 tokio::time::sleep_until(due).await;
             }
-            self.due = Some(due + pause);
+            self.due = Some(due + interval);
         }
+
         let value = self
             .values
             .record(&mut self.random)
@@ -312,11 +327,9 @@ impl RecordGenerator {
             KeySource::Field { name, as_json } => {
                 let field =
                     ottla_generator::extract_field(&value, name).filter(|field| !field.is_null());
-                field.map(|field| {
-                    field
-                        .as_str()
-                        .filter(|_| !*as_json)
-                        .map_or_else(|| field.to_string(), str::to_owned)
+                field.map(|field| match field.as_str() {
+                    Some(text) if !*as_json => text.to_owned(),
+                    _ => field.to_string(),
                 })
             }
             KeySource::Generated(keys) => {
@@ -339,12 +352,12 @@ fn generator(
             Failure::new("cannot generate records from a Protobuf schema alone").advise(advice),
         );
     }
+
     let generator = Generator::from_schema(&*schema.parsed, &schema.dependencies(), unions)
         .map_err(generation_error)?;
-    generator
-        .warnings()
-        .iter()
-        .for_each(|warning| session.warn(warning));
+    for warning in generator.warnings() {
+        session.warn(warning);
+    }
     Ok(generator)
 }
 

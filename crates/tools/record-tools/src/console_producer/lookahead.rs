@@ -22,17 +22,20 @@ struct PartitionField {
 
 /// Returns the partition count that a file needs, if it is a regular file and names partitions.
 pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
+    // Only a regular file has a size, and only such a file can be read twice.
     source::size(path).ok()??;
     let file = source::open(path).ok()?;
-    let (send, needed) = oneshot::channel();
+
+    let (sender, needed) = oneshot::channel();
     // Use a plain thread, because the runtime waits for blocking tasks even after Ctrl-C.
-    std::thread::spawn(move || send.send(scan_file(file)));
+    std::thread::spawn(move || sender.send(scan_file(file)));
     needed.await.ok().flatten()
 }
 
 /// Returns how many partitions a file's records need, and restores the file position.
 fn scan_file(mut file: File) -> Option<i32> {
     let start = file.stream_position().ok()?;
+
     // Lines that are not records are skipped here and reported later, when they are sent.
     let partition = |line: &[u8]| {
         exported::partition(line).or_else(|| {
@@ -41,8 +44,10 @@ fn scan_file(mut file: File) -> Option<i32> {
                 .partition
         })
     };
+
     let mut input = BufReader::with_capacity(128 << 10, Utf8Reader::new(&file));
-    let (mut line, mut largest) = (Vec::new(), None);
+    let mut line = Vec::new();
+    let mut largest = None;
     while input
         .by_ref()
         .take(MAX_LINE_BYTES)
@@ -52,6 +57,7 @@ fn scan_file(mut file: File) -> Option<i32> {
         largest = largest.max(partition(&line));
         line.clear();
     }
+
     file.seek(SeekFrom::Start(start)).ok()?;
     largest?.checked_add(1)
 }

@@ -35,15 +35,18 @@ pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
         open(path).and_then(|file| file.metadata())
     } else {
         std::fs::metadata(path)
-    }
-    .map_err(unreadable)?;
+    };
+    let metadata = metadata.map_err(unreadable)?;
+
     if metadata.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    metadata
-        .is_file()
-        .then(|| open(path).map(|_| metadata.len()).map_err(unreadable))
-        .transpose()
+    if !metadata.is_file() {
+        return Ok(None);
+    }
+
+    open(path).map_err(unreadable)?;
+    Ok(Some(metadata.len()))
 }
 
 /// An input that is opened lazily, because opening a named pipe blocks.
@@ -69,6 +72,7 @@ impl Read for Source {
             Some(file) => file,
             None => self.file.insert(open(&self.path)?),
         };
+
         let count = file.read(buffer)?;
         self.bytes_read.fetch_add(count as u64, Ordering::Relaxed);
         Ok(count)

@@ -29,6 +29,7 @@ impl TemplateReader {
     pub(super) fn new(template: &str) -> Result<TemplateReader, Usage> {
         let mistake = |reason: String| Usage(format!("--format: {reason}"));
         let mut parts = template::parse(template).map_err(mistake)?;
+
         // Lines are parsed without their line end, so the template must not contain it either.
         if let Some(Part::Text(text)) = parts.last_mut()
             && text.ends_with(b"\n")
@@ -36,6 +37,7 @@ impl TemplateReader {
             text.pop();
         }
         parts.retain(|part| *part != Part::Text(Vec::new()));
+
         let mut reader = TemplateReader {
             template: template.to_owned(),
             prefix: Vec::new(),
@@ -80,6 +82,7 @@ impl TemplateReader {
                 }
             }
         }
+
         if reader.reads(Field::Value) {
             Ok(reader)
         } else {
@@ -106,29 +109,31 @@ impl TemplateReader {
         record: &mut ProducerRecord<'a>,
         headers: &mut Vec<RecordHeader>,
     ) -> Result<(), Failure> {
-        let differs = || {
+        let mismatch = || {
             let text = excerpt(line);
             Failure::new(format!(
                 "line {number} is not {}: '{text}'",
                 self.template.trim_end_matches("\\n")
             ))
         };
-        let mut rest = line.strip_prefix(&self.prefix[..]).ok_or_else(differs)?;
+
+        let mut rest = line.strip_prefix(&self.prefix[..]).ok_or_else(mismatch)?;
         for (at, step) in self.steps.iter().enumerate() {
             let field = match &step.until {
                 None => std::mem::take(&mut rest),
                 // Match the final literal as a suffix, because the value may contain it too.
                 Some(until) if at + 1 == self.steps.len() => std::mem::take(&mut rest)
                     .strip_suffix(until.needle())
-                    .ok_or_else(differs)?,
+                    .ok_or_else(mismatch)?,
                 Some(until) => {
-                    let end = until.find(rest).ok_or_else(differs)?;
+                    let end = until.find(rest).ok_or_else(mismatch)?;
                     let field = &rest[..end];
                     rest = &rest[end + until.needle().len()..];
                     field
                 }
             };
-            let text = || std::str::from_utf8(field).map_err(|_| differs());
+
+            let text = || std::str::from_utf8(field).map_err(|_| mismatch());
             let not_a_number = || {
                 Failure::new(format!(
                     "line {number}: {} is '{}', not a number",
@@ -137,50 +142,40 @@ impl TemplateReader {
                 ))
             };
             match step.field {
-                Field::Key => {
-                    record.key = Some(field).filter(|key| self.null_marker.as_deref() != Some(*key))
-                }
-                Field::Value => {
-                    record.value =
-                        Some(field).filter(|value| self.null_marker.as_deref() != Some(*value))
-                }
+                Field::Key => record.key = self.unless_null(field),
+                Field::Value => record.value = self.unless_null(field),
                 Field::Topic => record.topic = text()?,
-                Field::Partition => {
-                    record.partition = Some(
-                        text()?
-                            .parse()
-                            .ok()
-                            .filter(|it| *it >= 0)
-                            .ok_or_else(not_a_number)?,
-                    )
-                }
-                // -1 means no timestamp. Offsets are ignored, because the log assigns them.
-                Field::Timestamp => match text()?
-                    .parse::<i64>()
-                    .ok()
-                    .filter(|it| *it >= -1)
-                    .ok_or_else(not_a_number)?
-                {
-                    -1 => {}
-                    ms => record.timestamp = Some(ms),
+                Field::Partition => match text()?.parse::<i32>() {
+                    Ok(partition @ 0..) => record.partition = Some(partition),
+                    _ => return Err(not_a_number()),
                 },
+                Field::Timestamp => match text()?.parse::<i64>() {
+                    // -1 means that the record has no timestamp.
+                    Ok(-1) => {}
+                    Ok(ms @ 0..) => record.timestamp = Some(ms),
+                    _ => return Err(not_a_number()),
+                },
+                // Offsets are checked and then ignored, because the log assigns them.
                 Field::Offset => _ = text()?.parse::<i64>().map_err(|_| not_a_number())?,
                 Field::Headers => {
                     let null = self
                         .null_marker
                         .as_deref()
                         .unwrap_or(template::NULL_HEADER.as_bytes());
-                    headers.extend(
-                        field
-                            .split(|byte| *byte == b',')
-                            .filter(|pair| !pair.is_empty())
-                            .map(|pair| header(pair, null)),
-                    );
+                    let pairs = field
+                        .split(|byte| *byte == b',')
+                        .filter(|pair| !pair.is_empty());
+                    headers.extend(pairs.map(|pair| header(pair, null)));
                 }
                 Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes => {}
             }
         }
+
         Ok(())
+    }
+
+    fn unless_null<'a>(&self, field: &'a [u8]) -> Option<&'a [u8]> {
+        (self.null_marker.as_deref() != Some(field)).then_some(field)
     }
 }
 

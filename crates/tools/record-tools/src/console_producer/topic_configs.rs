@@ -48,6 +48,7 @@ pub(super) async fn copy(
         .filter(should_copy)
         .map(set)
         .collect();
+
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     if !names.is_empty() {
         let changes = BTreeMap::from([(ConfigResource::topic(topic), changes)]);
@@ -56,12 +57,12 @@ pub(super) async fn copy(
             .await
             .into_values()
             .collect::<Result<(), _>>()?;
-        CommittedChanges {
+
+        let committed = CommittedChanges {
             topic_configs: changes,
             ..Default::default()
-        }
-        .wait_for_brokers(session, admin)
-        .await;
+        };
+        committed.wait_for_brokers(session, admin).await;
     }
     Ok(names)
 }
@@ -70,16 +71,12 @@ pub(super) async fn copy(
 pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
     let entries = describe(admin, topic).await?;
     let value = |name: &str| {
-        entries
-            .iter()
-            .find(|entry| entry.name == name)?
-            .value
-            .as_deref()
+        let entry = entries.iter().find(|entry| entry.name == name)?;
+        entry.value.as_deref()
     };
+
     let deletes = value("cleanup.policy")?.contains("delete")
         && value("message.timestamp.type") != Some("LogAppendTime");
-    value("retention.ms")?
-        .parse()
-        .ok()
-        .filter(|ms| deletes && *ms >= 0)
+    let retention_ms: i64 = value("retention.ms")?.parse().ok()?;
+    (deletes && retention_ms >= 0).then_some(retention_ms)
 }

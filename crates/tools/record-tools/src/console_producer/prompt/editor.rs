@@ -49,6 +49,7 @@ pub(super) struct Editor {
     max_length: usize,
     /// Whether text was dropped because of `max_length`.
     is_too_long: bool,
+    /// The text that [`Key::Yank`] inserts.
     deleted: Vec<u8>,
     /// The newest line first.
     history: VecDeque<Vec<u8>>,
@@ -84,19 +85,19 @@ impl Editor {
             self.consumed += length;
             event = self.press(key, first_byte);
         }
+
         self.input = input;
         event
     }
 
     fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
         let previous = take(&mut self.previous);
-        if self
-            .search
-            .take()
-            .is_some_and(|query| self.continue_search(query, key))
+        if let Some(query) = self.search.take()
+            && self.continue_search(query, key)
         {
             return None;
         }
+
         match key {
             Key::Text(text) => self.insert(text),
             Key::Enter if first_byte == b'\n' && previous == PreviousKey::CarriageReturn => {}
@@ -123,6 +124,7 @@ impl Editor {
             }
             // As with Kafka's tool, a second Ctrl-D sends an unfinished line and ends the input.
             Key::EndOfInput if previous == PreviousKey::EndOfInput => {
+                // Read this Ctrl-D again: on the empty line, it ends the input.
                 self.consumed -= 1;
                 return Some(Event::Typed(self.finish_line()));
             }
@@ -148,6 +150,7 @@ impl Editor {
         let written = range.start..range.start + text.len();
         let old: Vec<u8> = self.line.splice(range, text.iter().copied()).collect();
         self.cursor = written.end;
+
         match self.edits.back_mut() {
             _ if old.is_empty() && text.is_empty() => {}
             // Merge consecutive insertions into one undo step.
@@ -157,8 +160,8 @@ impl Editor {
                 last.end = written.end
             }
             _ => {
-                self.edits
-                    .drain(..self.edits.len().saturating_sub(UNDO_STEPS - 1));
+                let excess = self.edits.len().saturating_sub(UNDO_STEPS - 1);
+                self.edits.drain(..excess);
                 self.edits.push_back((written, old.clone()));
             }
         }
@@ -169,6 +172,7 @@ impl Editor {
         let Some((written, old)) = self.edits.pop_back() else {
             return;
         };
+
         self.cursor = written.start + old.len();
         self.line.splice(written, old);
     }
@@ -179,20 +183,19 @@ impl Editor {
         } else {
             self.cursor
         };
-        let (start, end) = (self.character_before(middle), self.character_after(middle));
+
+        let start = self.character_before(middle);
+        let end = self.character_after(middle);
         if start < middle {
-            self.edit(
-                start..end,
-                &[&self.line[middle..end], &self.line[start..middle]].concat(),
-            );
+            let swapped = [&self.line[middle..end], &self.line[start..middle]].concat();
+            self.edit(start..end, &swapped);
         }
     }
 
     /// Returns the start of the grapheme ending at `position`. An invalid byte counts as one.
     fn character_before(&self, position: usize) -> usize {
-        let text = self.line[position.saturating_sub(GRAPHEME_SCAN_BYTES)..position]
-            .utf8_chunks()
-            .last();
+        let start = position.saturating_sub(GRAPHEME_SCAN_BYTES);
+        let text = self.line[start..position].utf8_chunks().last();
         let character = text
             .filter(|text| text.invalid().is_empty())
             .and_then(|text| text.valid().graphemes(true).next_back());
@@ -201,22 +204,22 @@ impl Editor {
 
     /// Returns the end of the character that starts at `position`.
     fn character_after(&self, position: usize) -> usize {
-        let text = self.line[position..self.line.len().min(position + GRAPHEME_SCAN_BYTES)]
-            .utf8_chunks()
-            .next();
-        position
-            + text.map_or(0, |text| {
-                text.valid().graphemes(true).next().map_or(1, str::len)
-            })
+        let end = self.line.len().min(position + GRAPHEME_SCAN_BYTES);
+        let Some(text) = self.line[position..end].utf8_chunks().next() else {
+            return position;
+        };
+        position + text.valid().graphemes(true).next().map_or(1, str::len)
     }
 
     fn delete(&mut self, motion: Motion) {
         let target = self.target(motion);
-        let (start, end) = (target.min(self.cursor), target.max(self.cursor));
-        let deleted = self.edit(start..end, b"");
+        let range = target.min(self.cursor)..target.max(self.cursor);
+        let deleted = self.edit(range, b"");
+
         if !matches!(motion, Motion::Left | Motion::Right) {
             self.deleted = deleted;
         }
+
         if self.line.is_empty() && take(&mut self.is_too_long) {
             // Clear the undo stack, which could otherwise restore a truncated line.
             self.edits.clear();
@@ -230,6 +233,7 @@ impl Editor {
             Motion::FieldLeft => !byte.is_ascii_whitespace(),
             _ => byte.is_ascii_alphanumeric() || !byte.is_ascii(),
         };
+
         match motion {
             Motion::Start => 0,
             Motion::End => self.line.len(),
@@ -242,12 +246,12 @@ impl Editor {
                 .skip_while(|byte| is_in_word(byte))
                 .count(),
             Motion::WordRight => {
-                self.line.len()
-                    - after
-                        .iter()
-                        .skip_while(|byte| !is_in_word(byte))
-                        .skip_while(|byte| is_in_word(byte))
-                        .count()
+                let remaining = after
+                    .iter()
+                    .skip_while(|byte| !is_in_word(byte))
+                    .skip_while(|byte| is_in_word(byte))
+                    .count();
+                self.line.len() - remaining
             }
         }
     }
@@ -259,6 +263,7 @@ impl Editor {
         if is_too_long {
             return PromptInput::TooLong;
         }
+
         if !line.is_empty() && self.history.front() != Some(&line) {
             self.history.truncate(HISTORY_LINES - 1);
             self.history.push_front(line.clone());
@@ -270,25 +275,25 @@ impl Editor {
     fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
         let mut start = self.older_history_index().saturating_sub(1);
         match key {
-            Key::Text(text) => query.extend(
-                text.iter()
-                    .take(self.max_length.saturating_sub(query.len())),
-            ),
-            Key::Delete(Motion::Left) => query.truncate(
-                query
-                    .iter()
-                    .rposition(|byte| !(0x80..0xc0).contains(byte))
-                    .unwrap_or(0),
-            ),
+            Key::Text(text) => {
+                let room = self.max_length.saturating_sub(query.len());
+                query.extend(text.iter().take(room));
+            }
+            Key::Delete(Motion::Left) => {
+                // The last character starts at the last byte that is not a UTF-8 continuation byte.
+                let last = query.iter().rposition(|byte| !(0x80..0xc0).contains(byte));
+                query.truncate(last.unwrap_or(0));
+            }
             Key::Search => start = self.older_history_index(),
             Key::Cancel => {
-                if let Some((_, typed)) = self.recalled.take() {
-                    self.replace_line(typed);
+                if let Some((_, draft)) = self.recalled.take() {
+                    self.replace_line(draft);
                 }
                 return true;
             }
             _ => return false,
         }
+
         self.recall(start, &query);
         self.search = Some(query);
         true
@@ -306,27 +311,27 @@ impl Editor {
         let Some(index) = found.filter(|_| !self.is_too_long) else {
             return;
         };
+
         let shown = self.replace_line(self.history[index].clone());
-        self.recalled = Some((
-            index,
-            self.recalled.take().map_or(shown, |(_, typed)| typed),
-        ));
+        let draft = self.recalled.take().map_or(shown, |(_, draft)| draft);
+        self.recalled = Some((index, draft));
     }
 
     fn recall_newer(&mut self) {
-        let Some((index, typed)) = self.recalled.take() else {
+        let Some((index, draft)) = self.recalled.take() else {
             return;
         };
         if index == 0 {
-            self.replace_line(typed);
+            self.replace_line(draft);
         } else {
             self.replace_line(self.history[index - 1].clone());
-            self.recalled = Some((index - 1, typed));
+            self.recalled = Some((index - 1, draft));
         }
     }
 
     fn replace_line(&mut self, line: Vec<u8>) -> Vec<u8> {
-        (self.cursor, self.is_too_long) = (line.len(), false);
+        self.cursor = line.len();
+        self.is_too_long = false;
         self.edits.clear();
         replace(&mut self.line, line)
     }
@@ -345,20 +350,19 @@ impl Editor {
                 [b") ".as_slice(), &self.line].concat(),
             )
         });
-        let (before, after) = searching
-            .as_ref()
-            .map_or(self.line.split_at(self.cursor), |(before, after)| {
-                (&before[..], &after[..])
-            });
+        let (before, after) = match &searching {
+            Some((before, after)) => (&before[..], &after[..]),
+            None => self.line.split_at(self.cursor),
+        };
+
         // A character has at most four bytes, so this fills the row.
         let bytes = 4 * (columns + 2);
         let before = escape_for_terminal(&before[before.len().saturating_sub(bytes)..]);
         let after = escape_for_terminal(&after[..after.len().min(bytes)]);
-        let before = cut(
-            &before,
-            columns - after.width().min(columns / 3),
-            Elide::Front,
-        );
+
+        // Keep up to a third of the row for the text after the cursor.
+        let reserved = after.width().min(columns / 3);
+        let before = cut(&before, columns - reserved, Elide::Front);
         let after = cut(&after, columns.saturating_sub(before.width()), Elide::End);
         (before, after)
     }

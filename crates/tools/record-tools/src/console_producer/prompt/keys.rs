@@ -49,16 +49,18 @@ pub(super) enum Key<'a> {
 /// Returns the first key and its length, or `None` if more bytes are needed.
 pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
     // A tab is text, because it often separates a record's key from its value.
-    let text = input
+    let text_length = input
         .iter()
         .take_while(|byte| **byte == b'\t' || !byte.is_ascii_control())
         .count();
-    if text > 0 {
-        return Some((Key::Text(&input[..text]), text));
+    if text_length > 0 {
+        return Some((Key::Text(&input[..text_length]), text_length));
     }
+
     let key = match *input.first()? {
         ESCAPE => return escape_sequence(input),
         DELETE => Key::Delete(Motion::Left),
+        // Setting this bit gives the letter of a control character: 0x01 is Ctrl-A.
         control => match control | 0x40 {
             b'A' => Key::Move(Motion::Start),
             b'B' => Key::Move(Motion::Left),
@@ -88,6 +90,7 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
     Some((key, 1))
 }
 
+/// Decodes input that starts with Escape, which is also how a terminal sends Alt with a key.
 fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
     let key = match *input.get(1)? {
         b'[' | b'O' => return control_sequence(input),
@@ -101,12 +104,15 @@ fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
     Some((key, 2))
 }
 
+/// Decodes `ESC [` or `ESC O` with optional parameters and a final byte, such as an arrow key.
 fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
-    let end = 2 + input[2..]
+    let parameter_bytes = input[2..]
         .iter()
         .take(MAX_PARAMETERS)
         .take_while(|byte| (b' '..=b'?').contains(*byte))
         .count();
+    let end = 2 + parameter_bytes;
+
     let key = match (&input[2..end], *input.get(end)?) {
         (_, b'A') => Key::Older,
         (_, b'B') => Key::Newer,

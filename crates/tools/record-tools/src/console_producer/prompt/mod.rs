@@ -52,6 +52,7 @@ pub(super) struct Prompt {
     /// Triggers the reader thread, which reads only on demand so as not to steal shell input.
     read_requests: std_mpsc::Sender<()>,
     input: mpsc::Receiver<io::Result<Vec<u8>>>,
+    /// Whether a read was requested and has not been answered, as after a cancelled `next`.
     is_reading: bool,
 }
 
@@ -65,6 +66,7 @@ impl Prompt {
         std::thread::Builder::new()
             .name("prompt".to_owned())
             .spawn(reader)?;
+
         let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) {
             None
         } else {
@@ -80,10 +82,9 @@ impl Prompt {
             input,
             is_reading: false,
         };
-        if prompt
-            .original
-            .as_ref()
-            .is_some_and(|settings| settings.local_modes.contains(LocalModes::ICANON))
+
+        if let Some(settings) = &prompt.original
+            && settings.local_modes.contains(LocalModes::ICANON)
         {
             prompt.read_type_ahead()?;
         }
@@ -93,13 +94,14 @@ impl Prompt {
 
     /// Reads type-ahead input first, since switching to raw mode would lose a pending Ctrl-D.
     fn read_type_ahead(&mut self) -> io::Result<()> {
-        let (stdin, mut total) = (io::stdin(), 0);
-        while total < READ_SIZE
-            && poll(
-                &mut [PollFd::new(&stdin, PollFlags::IN)],
-                Some(&Timespec::default()),
-            ) == Ok(1)
-        {
+        let stdin = io::stdin();
+        let has_input = || {
+            let no_wait = Timespec::default();
+            poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&no_wait)) == Ok(1)
+        };
+
+        let mut total = 0;
+        while total < READ_SIZE && has_input() {
             let bytes = read()?;
             total += bytes.len() + 1;
             self.feed_canonical(&bytes);
@@ -128,20 +130,21 @@ impl Prompt {
                 None => {
                     self.set_raw_mode(false)?;
                     self.show()?;
+
                     if !std::mem::replace(&mut self.is_reading, true) {
                         // If the thread has ended, the channel below reports it.
                         let _ = self.read_requests.send(());
                     }
                     let bytes = self.input.recv().await.unwrap_or(Ok(Vec::new()))?;
                     self.is_reading = false;
-                    if bytes.is_empty() && self.original.is_some() {
+
+                    if self.original.is_none() {
+                        self.feed_canonical(&bytes);
+                    } else if bytes.is_empty() {
                         // The terminal was closed.
                         return Ok(PromptInput::End);
-                    }
-                    if self.original.is_some() {
-                        self.editor.feed(&bytes)
                     } else {
-                        self.feed_canonical(&bytes)
+                        self.editor.feed(&bytes);
                     }
                 }
             }
@@ -153,6 +156,7 @@ impl Prompt {
         if !self.sends_signals {
             self.set_raw_mode(true)?;
         }
+
         match &typed {
             PromptInput::Line(line) => {
                 self.draw(&format!("{CLEAR_ROW}>{}\n", escape_for_terminal(line)))?
@@ -170,12 +174,14 @@ impl Prompt {
         if self.original.is_none() {
             return if was_shown { Ok(()) } else { print(">") };
         }
+
         let columns = tcgetwinsize(io::stdout())
             .ok()
             .map(|size| usize::from(size.ws_col))
             .filter(|columns| *columns > 0);
         // The prompt and the cursor take one column each.
         let (before, after) = self.editor.visible(columns.unwrap_or(80).saturating_sub(2));
+
         // Reprint the text before the cursor to position the cursor.
         let back = if after.is_empty() {
             String::new()
@@ -194,6 +200,7 @@ impl Prompt {
         }
     }
 
+    /// Prints `text`, except on a dumb terminal, which echoes the input itself.
     fn draw(&self, text: &str) -> io::Result<()> {
         if self.original.is_some() {
             print(text)
@@ -207,6 +214,7 @@ impl Prompt {
         let Some(mut raw) = self.original.clone() else {
             return Ok(());
         };
+
         raw.input_modes
             .remove(InputModes::ICRNL | InputModes::ISTRIP | InputModes::IXON);
         raw.local_modes

@@ -49,6 +49,7 @@ pub(super) fn detect(
     settings: Settings,
     key_field: Option<&str>,
 ) -> anyhow::Result<Layout> {
+    // Read enough bytes to recognize the longest form of the declaration.
     stream.peek("\"sep=;\"".len())?;
     let (declared, length) = match *stream.pending() {
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
@@ -61,12 +62,14 @@ pub(super) fn detect(
         _ => (None, 0),
     };
     stream.consume(length);
+
     while settings.header_line.is_some_and(|line| stream.line < line) && stream.peek(0)?.is_some() {
         stream.consume(1);
     }
     while matches!(stream.peek(0)?, Some(b'\r' | b'\n')) {
         stream.consume(1);
     }
+
     let first_line = stream.line;
     let sample = sample(stream)?;
     let candidates = settings
@@ -80,13 +83,15 @@ pub(super) fn detect(
                 .iter()
                 .all(|cell| Some(cell) != key_field.map(str::as_bytes))
     };
+
     let mut layouts: Vec<_> = candidates
         .iter()
         .filter_map(|separator| score_separator(sample, *separator, &may_be_title))
         .collect();
     layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
+
     match layouts[..] {
-        [(best, one), (second, other), ..] if best.0 == second.0 => {
+        [((best, _), one), ((second, _), other), ..] if best == second => {
             let [one, other] = [one, other].map(|layout| layout.separator.escape_ascii());
             bail!(
                 "cannot tell whether '{one}' or '{other}' separates the columns; choose one with \
@@ -117,14 +122,18 @@ pub(super) fn detect(
 
 /// Returns the first lines without consuming them.
 fn sample(stream: &mut Stream) -> anyhow::Result<&[u8]> {
-    let (mut length, mut lines, mut was_break) = (0, 0, true);
+    let mut length = 0;
+    let mut lines = 0;
+    let mut was_break = true;
+
     while lines < SAMPLE_LINES
         && (length < stream.pending().len() || !stream.is_full())
         && let Some(byte) = stream.peek(length)?
     {
         let is_break = matches!(byte, b'\r' | b'\n');
         lines += usize::from(is_break && !was_break);
-        (length, was_break) = (length + 1, is_break);
+        length += 1;
+        was_break = is_break;
     }
     Ok(&stream.pending()[..length])
 }
@@ -141,21 +150,21 @@ fn score_separator(
         .flatten()
         .filter(|row| filled_cells(row) > 0)
         .collect();
+
     let title_rows = rows.iter().position(|row| !may_be_title(row)).unwrap_or(0);
     let table = &rows[title_rows..];
     let width = table.first()?.len();
-    let matching = table.iter().filter(|row| row.len() == width).count();
+    let matching_rows = table.iter().filter(|row| row.len() == width).count();
+
     // Do not mistake a one-column file with stray separators for a title followed by a table.
-    let is_table = title_rows == 0 || (matching > 1 && 2 * matching > table.len());
+    let is_table = title_rows == 0 || (matching_rows > 1 && 2 * matching_rows > table.len());
     let is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], table);
-    (width > 1 && is_table).then_some((
-        (matching, width),
-        Layout {
-            separator,
-            title_rows,
-            is_ambiguous,
-        },
-    ))
+    let layout = Layout {
+        separator,
+        title_rows,
+        is_ambiguous,
+    };
+    (width > 1 && is_table).then_some(((matching_rows, width), layout))
 }
 
 /// Returns whether `title` is clearly not the header: either it is padded with separators, as in

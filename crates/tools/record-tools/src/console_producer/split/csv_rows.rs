@@ -28,6 +28,7 @@ pub(super) fn split(
         trimmed_columns: Vec::new(),
         is_past_header: false,
     };
+
     let mut cells = StringRecord::new();
     for _ in 0..layout.title_rows {
         let line = rows.next(&mut cells)?.unwrap_or_default();
@@ -36,12 +37,12 @@ pub(super) fn split(
             excerpt(cells.as_slice())
         )));
     }
+
     let Some(line) = rows.next(&mut cells)? else {
-        return settings.header_line.map_or(Ok(()), |line| {
-            Err(anyhow::anyhow!(
-                "the input ends before --header-line {line}"
-            ))
-        });
+        if let Some(line) = settings.header_line {
+            bail!("the input ends before --header-line {line}");
+        }
+        return Ok(());
     };
     rows.is_past_header = true;
     if layout.title_rows > 0 {
@@ -51,6 +52,8 @@ pub(super) fn split(
         )));
     }
     let header = Header::new(&cells, line, settings, key_field, schema)?;
+
+    // Only the last row can be a row of totals, so each row overwrites this.
     let mut totals_line = None;
     while let Some(line) = rows.next(&mut cells)? {
         totals_line = ["total", "totals", "grand total", "sum"]
@@ -64,6 +67,7 @@ pub(super) fn split(
             header.record(&cells, line)?
         });
     }
+
     if let Some(line) = totals_line {
         rows.push(Item::Warning(format!(
             "line {line} looks like a row of totals, and is sent as a record too"
@@ -92,6 +96,7 @@ impl Rows<'_> {
             if !self.reader.read_byte_record(&mut self.parsed)? {
                 return Ok(None);
             }
+
             let length = usize::try_from(self.reader.position().byte() - start)?;
             let stream = self.reader.get_mut();
             let breaks = stream.pending()[..length]
@@ -99,7 +104,9 @@ impl Rows<'_> {
                 .take_while(|byte| matches!(byte, b'\r' | b'\n'))
                 .count();
             stream.consume(breaks);
-            let (line, length) = (stream.line, length - breaks);
+            let line = stream.line;
+            let length = length - breaks;
+
             if self.parsed.as_slice().contains(&0) {
                 bail!(
                     "line {line} contains a NUL byte, so it is not text; save the file as CSV in \
@@ -109,6 +116,7 @@ impl Rows<'_> {
             // Called only to emit the warning about non-UTF-8 input.
             stream.text(length);
             let mut raw = &stream.pending()[..length];
+
             cells.clear();
             if !self.is_past_header {
                 self.trimmed_columns.clear();
@@ -122,6 +130,7 @@ impl Rows<'_> {
                     )
                 };
                 let cell = text::decode(check_cell_quotes(cell, &mut raw).with_context(invalid)?);
+
                 if !self.is_past_header {
                     self.trimmed_columns
                         .push(!is_quoted && cell.trim().len() < cell.len());
@@ -138,6 +147,7 @@ impl Rows<'_> {
                 }
                 cells.push_field(kept);
             }
+
             stream.consume(length);
             if filled_cells(&self.parsed) > 0 {
                 return Ok(Some(line));
@@ -149,22 +159,28 @@ impl Rows<'_> {
 /// Checks the quotes of a parsed cell in its source text, and advances `raw` to the next cell. The
 /// csv crate accepts any quoting, so an unclosed quote would silently swallow the rows after it.
 fn check_cell_quotes<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
-    let (mut length, mut quotes) = (cell.len(), 0);
+    // `length` is the size of the content, and `quotes` counts the quotes that the parser removed.
+    let mut length = cell.len();
+    let mut quotes = 0;
     if let Some(mut rest) = raw.strip_prefix(b"\"") {
-        (length, quotes) = (0, 2);
+        length = 0;
+        quotes = 2;
         loop {
             let at = memchr::memchr(b'"', rest)?;
             length += at;
             let Some(after) = rest[at..].strip_prefix(b"\"\"") else {
                 break;
             };
-            (rest, length, quotes) = (after, length + 1, quotes + 1);
+            rest = after;
+            length += 1;
+            quotes += 1;
         }
     }
+
     *raw = raw.get(cell.len() + quotes + 1..).unwrap_or_default();
-    cell.split_at_checked(length)
-        .filter(|(_, after)| after.trim_ascii().is_empty())
-        .map(|(content, _)| content)
+    // Only whitespace may follow the closing quote.
+    let (content, after) = cell.split_at_checked(length)?;
+    after.trim_ascii().is_empty().then_some(content)
 }
 
 struct Header {
@@ -184,7 +200,8 @@ impl Header {
         key_field: Option<&str>,
         schema: Option<&dyn Schema>,
     ) -> anyhow::Result<Header> {
-        let (mut seen, mut min_width) = (HashSet::new(), 0);
+        let mut seen = HashSet::new();
+        let mut min_width = 0;
         for (column, name) in (1..).zip(names).filter(|(_, name)| !name.is_empty()) {
             let is_number =
                 name.bytes().any(|byte| byte.is_ascii_digit()) && name.parse::<f64>().is_ok();
@@ -203,6 +220,7 @@ impl Header {
             }
             min_width = column;
         }
+
         let find = |field: &str| {
             let all = || excerpt(names.iter().collect::<Vec<_>>().join(", "));
             names
@@ -210,6 +228,7 @@ impl Header {
                 .position(|name| name == field)
                 .with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
         };
+
         let types = FieldTypes::from_schema(schema);
         let types = names.iter().map(|name| types.column_type(name)).collect();
         Ok(Header {
@@ -222,20 +241,22 @@ impl Header {
     }
 
     fn record(&self, cells: &StringRecord, line: u64) -> anyhow::Result<Item> {
-        let (width, expected) = (cells.len(), self.names.len());
+        let width = cells.len();
+        let expected = self.names.len();
         if !(self.min_width..=expected).contains(&width) {
             let advice = if width > expected {
                 "quote cells that contain the separator"
             } else {
                 "add the missing cells or remove the row"
             };
-            let s = if width == 1 { "" } else { "s" };
+            let plural = if width == 1 { "" } else { "s" };
             bail!(
-                "line {line} has {width} column{s}, but the header on line {} has {expected}; \
-                 {advice}, or set --header-line",
+                "line {line} has {width} column{plural}, but the header on line {} has \
+                 {expected}; {advice}, or set --header-line",
                 self.line
             );
         }
+
         let mut value = Vec::with_capacity(
             self.names.as_slice().len() + cells.as_slice().len() + 6 * width + 2,
         );
@@ -254,6 +275,7 @@ impl Header {
         }
         value.pop_if(|last| *last == b',');
         value.push(b'}');
+
         let key = self
             .key_column
             .map(|at| cells.get(at).unwrap_or_default().as_bytes().to_vec());

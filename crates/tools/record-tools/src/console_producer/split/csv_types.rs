@@ -39,12 +39,14 @@ impl FieldTypes {
         let FieldTypes::Declared(root) = self else {
             return found;
         };
+
         let referenced = |node: &Value| root.pointer(node["$ref"].as_str()?.strip_prefix('#')?);
         let avro_field = root["fields"]
             .as_array()
             .and_then(|fields| fields.iter().find(|field| field["name"] == name));
-        let mut pending =
-            vec![avro_field.unwrap_or(&referenced(root).unwrap_or(root)["properties"][name])];
+        let json_property = &referenced(root).unwrap_or(root)["properties"][name];
+        let mut pending = vec![avro_field.unwrap_or(json_property)];
+
         for _ in 0..MAX_TYPE_RESOLUTION_STEPS {
             match pending.pop() {
                 Some(Value::String(name)) => match name.as_str() {
@@ -92,6 +94,7 @@ impl CellType {
                 .into_iter()
                 .find(|word| self.boolean && cell.eq_ignore_ascii_case(word)),
         };
+
         write_text(out, name);
         out.push(b':');
         match literal {

@@ -30,16 +30,15 @@ impl Delimiter {
                 format!(r"\x{byte:02x}")
             }
         };
-        let pattern = Regex::new(&format!(
-            "(?-u){}",
-            bytes.iter().map(escaped).collect::<String>()
-        ))
-        .ok();
-        let pattern = pattern.filter(|_| (1..=256).contains(&bytes.len()));
-        let pattern = pattern
+        let expression: String = bytes.iter().map(escaped).collect();
+        let pattern = Regex::new(&format!("(?-u){expression}"))
+            .ok()
+            .filter(|_| (1..=256).contains(&bytes.len()))
             .ok_or_else(|| Usage::new("--delimiter takes 1 to 256 bytes; write NUL as '\\0'"))?;
+
         Ok(Delimiter {
             pattern,
+            // Each `\n` may also match `\r\n`.
             longest_match: 2 * bytes.len(),
             is_text,
         })
@@ -62,22 +61,23 @@ impl Delimiter {
     pub(super) fn split(&self, stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
         stream.size_advice = "check --delimiter, or raise the limit with --command-property";
         let mut searched = 0;
+
         loop {
-            if let Some(found) = self
-                .pattern
-                .find_at(stream.pending(), searched)
-                .map(|found| found.range())
-            {
+            if let Some(found) = self.pattern.find_at(stream.pending(), searched) {
+                let found = found.range();
                 push(stream, found.start, key_field)?;
                 stream.consume(found.end);
                 searched = 0;
                 continue;
             }
+
+            // A delimiter may begin in the last bytes and end in those that are read next.
             searched = stream.pending().len().saturating_sub(self.longest_match);
             if !stream.fill()? {
                 break;
             }
         }
+
         // Editors and `echo` end text with a line break, which is not part of the last record.
         let length = match stream.pending() {
             [last @ .., b'\r', b'\n'] | [last @ .., b'\n'] if self.is_text => last.len(),
@@ -91,17 +91,18 @@ impl Delimiter {
     }
 }
 
+/// Queues the next `length` bytes as a record. With a key field, blank records are skipped.
 fn push(stream: &mut Stream, length: usize, key_field: Option<&str>) -> anyhow::Result<()> {
-    let (number, value) = (stream.line, stream.pending()[..length].to_vec());
-    if key_field.is_none() || !value.trim_ascii().is_empty() {
-        let key = key_field
-            .map(|field| json_values::extract_key(&text::decode(&value), field))
-            .transpose();
-        stream.push(Item::Record {
-            number,
-            key: key.map_err(|reason| anyhow!("line {number}: {reason}"))?,
-            value,
-        });
+    let number = stream.line;
+    let value = stream.pending()[..length].to_vec();
+    if key_field.is_some() && value.trim_ascii().is_empty() {
+        return Ok(());
     }
+
+    let key = key_field
+        .map(|field| json_values::extract_key(&text::decode(&value), field))
+        .transpose()
+        .map_err(|reason| anyhow!("line {number}: {reason}"))?;
+    stream.push(Item::Record { number, key, value });
     Ok(())
 }

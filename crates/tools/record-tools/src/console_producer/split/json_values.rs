@@ -18,10 +18,10 @@ use crate::json_tokens::Tokens;
 pub(super) fn split(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     while let Some(first) = next_token(stream)? {
         if first == b'[' {
-            split_array(stream, key_field)
+            split_array(stream, key_field)?;
         } else {
-            read_value(stream, key_field)
-        }?;
+            read_value(stream, key_field)?;
+        }
     }
     Ok(())
 }
@@ -38,8 +38,10 @@ fn next_token(stream: &mut Stream) -> io::Result<Option<u8>> {
 }
 
 fn split_array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
-    let (first_line, mut needs_comma) = (stream.line, false);
+    let first_line = stream.line;
+    let mut needs_comma = false;
     stream.consume(1);
+
     loop {
         match next_token(stream)? {
             None => bail!(
@@ -56,17 +58,18 @@ fn split_array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<(
         }
         needs_comma = !needs_comma;
     }
+
     stream.consume(1);
     Ok(())
 }
 
+/// Checks the syntax of the next value, and queues it without whitespace.
 fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     let number = stream.line;
     let (parsed, length) = if matches!(stream.peek(0)?, Some(b'{' | b'[' | b'"')) {
-        (
-            IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut *stream)),
-            stream.cursor,
-        )
+        let mut deserializer = serde_json::Deserializer::from_reader(&mut *stream);
+        let parsed = IgnoredAny::deserialize(&mut deserializer);
+        (parsed, stream.cursor)
     } else {
         // Parse the whole token as one value, or `2026-11-30` would become three numbers.
         let mut length = 1;
@@ -75,6 +78,7 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
         }
         (serde_json::from_slice(&stream.pending()[..length]), length)
     };
+
     match parsed {
         Ok(IgnoredAny) => {}
         Err(error) if error.is_io() => return Err(io::Error::from(error).into()),
@@ -85,6 +89,7 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
             )
         }
         Err(error) => {
+            // Quote the text around the error, from at most 20 bytes before it and within its line.
             let before = &stream.pending()[..length.saturating_sub(1)];
             let start = memchr::memrchr2(b'\r', b'\n', before)
                 .map_or(0, |at| at + 1)
@@ -97,6 +102,8 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
                 .take(40)
                 .take_while(|byte| !b"\r\n".contains(byte))
                 .collect();
+
+            // The position in serde_json's message counts from the start of this value, so drop it.
             let message = error.to_string();
             let reason = message.split(" at line ").next().unwrap_or_default();
             bail!(
@@ -106,12 +113,14 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
             );
         }
     }
+
     let mut json = String::with_capacity(length);
     json.extend(Tokens::new(&stream.text(length)));
     let key = key_field
         .map(|field| extract_key(&json, field))
         .transpose()
         .map_err(|reason| anyhow!("line {number}: {reason}"))?;
+
     stream.consume(length);
     stream.push(Item::Record {
         number,
@@ -128,6 +137,7 @@ pub(super) fn extract_key(json: &str, field: &str) -> Result<Vec<u8>, String> {
         "--key-field needs a JSON object; arrays of objects and indented JSON need --input values, \
          and CSV --input csv"
     })?;
+
     let mut path = field;
     while !fields.contains_key(path)
         && let Some((outer, rest)) = path.split_once('.')
@@ -136,8 +146,10 @@ pub(super) fn extract_key(json: &str, field: &str) -> Result<Vec<u8>, String> {
             .copied()
             .map(|value| serde_json::from_str(value.get()))
     {
-        (fields, path) = (inner, rest);
+        fields = inner;
+        path = rest;
     }
+
     match fields.get(path).copied().map(RawValue::get) {
         None => Err(format!(
             "the key field '{field}' is missing; found: {}",

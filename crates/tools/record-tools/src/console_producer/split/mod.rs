@@ -12,17 +12,16 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ottla_schema::Schema;
-use tokio::sync::mpsc;
-
-use delimited::Delimiter;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
+use ottla_schema::Schema;
 use ottla_wire::common::text::{self, Utf8Reader};
-pub(super) use stream::Item;
+use tokio::sync::mpsc;
 
 use super::source::{STDIN, Source};
 use crate::template;
+use delimited::Delimiter;
+pub(super) use stream::Item;
 use stream::Stream;
 
 /// How many batches can wait for the sender.
@@ -45,11 +44,10 @@ pub(super) struct InputSplitter {
 impl InputSplitter {
     /// Parses the input splitting flags. Returns `None` for line-by-line input.
     pub(super) fn read(options: &Options) -> Result<Option<InputSplitter>, Usage> {
-        let (input, key_field) = (
-            options.last("input"),
-            options.value("key-field")?.map(str::to_owned),
-        );
+        let input = options.last("input");
+        let key_field = options.value("key-field")?.map(str::to_owned);
         let delimiter = options.value("delimiter")?.map(unescape).transpose()?;
+
         options.conflict("generate", &["file", "delimiter", "key-field"])?;
         options.conflict("key-field", &["key"])?;
         if options.has("file") && !options.stray().is_empty() {
@@ -71,6 +69,7 @@ impl InputSplitter {
                 "--input and --delimiter read a single --file; run the command once per file",
             ));
         }
+
         let format = match (input, delimiter.as_deref()) {
             (Some("csv"), None) => Format::Csv(csv_layout::Settings {
                 separator: None,
@@ -129,40 +128,48 @@ impl InputSplitter {
         bytes_read: Arc<AtomicU64>,
     ) -> io::Result<mpsc::Receiver<Vec<Item>>> {
         let (sender, batches) = mpsc::channel(QUEUE_CAPACITY);
+        let read_files = move || {
+            for (number, path) in (1..).zip(&paths) {
+                let source = Source::new(path, &bytes_read);
+                let input: Box<dyn Read> = match &self.format {
+                    Format::WholeFiles => Box::new(source),
+                    Format::Delimited(delimiter) => delimiter.decoded(source),
+                    Format::JsonValues | Format::Csv(_) => Box::new(Utf8Reader::new(source)),
+                };
+                let mut stream = Stream::new(input, max_record_bytes, sender.clone());
+
+                if let Err(mut error) = self.split(&mut stream, number, schema.as_deref()) {
+                    if path != STDIN {
+                        error = error.context(path.clone());
+                    }
+                    stream.push(Item::Failed(error));
+                    stream.flush();
+                    return;
+                }
+                stream.flush();
+            }
+        };
+
         std::thread::Builder::new()
             .name("input".to_owned())
-            .spawn(move || {
-                for (number, path) in (1..).zip(&paths) {
-                    let source = Source::new(path, &bytes_read);
-                    let input: Box<dyn Read> = match &self.format {
-                        Format::WholeFiles => Box::new(source),
-                        Format::Delimited(delimiter) => delimiter.decoded(source),
-                        Format::JsonValues | Format::Csv(_) => Box::new(Utf8Reader::new(source)),
-                    };
-                    let mut stream = Stream::new(input, max_record_bytes, sender.clone());
-                    let key_field = self.key_field.as_deref();
-                    let result = match &self.format {
-                        Format::WholeFiles => {
-                            queue_whole_file(&mut stream, number, key_field, schema.is_some())
-                        }
-                        Format::Delimited(delimiter) => delimiter.split(&mut stream, key_field),
-                        Format::JsonValues => json_values::split(&mut stream, key_field),
-                        Format::Csv(settings) => {
-                            csv_rows::split(&mut stream, *settings, key_field, schema.as_deref())
-                        }
-                    };
-                    if let Err(error) = result {
-                        stream.push(Item::Failed(if path == STDIN {
-                            error
-                        } else {
-                            error.context(path.clone())
-                        }));
-                        return stream.flush();
-                    }
-                    stream.flush();
-                }
-            })?;
+            .spawn(read_files)?;
         Ok(batches)
+    }
+
+    /// Queues the records of one file. `number` is the position of the file, counted from 1.
+    fn split(
+        &self,
+        stream: &mut Stream,
+        number: u64,
+        schema: Option<&dyn Schema>,
+    ) -> anyhow::Result<()> {
+        let key_field = self.key_field.as_deref();
+        match &self.format {
+            Format::WholeFiles => queue_whole_file(stream, number, key_field, schema.is_some()),
+            Format::Delimited(delimiter) => delimiter.split(stream, key_field),
+            Format::JsonValues => json_values::split(stream, key_field),
+            Format::Csv(settings) => csv_rows::split(stream, *settings, key_field, schema),
+        }
     }
 }
 
@@ -181,10 +188,12 @@ fn queue_whole_file(
     has_schema: bool,
 ) -> anyhow::Result<()> {
     while stream.fill()? {}
+
     let key = key_field
         .map(|field| json_values::extract_key(&text::decode(stream.pending()), field))
         .transpose()
         .map_err(Failure::new)?;
+
     let value = if has_schema {
         text::decode(stream.pending()).into_owned().into_bytes()
     } else {

@@ -33,6 +33,7 @@ pub(super) struct Stream {
     pub(super) cursor: usize,
     /// The line at `start`, counted from 1.
     pub(super) line: u64,
+    /// Whether the last consumed byte was `\r`, so that a following `\n` starts no further line.
     is_after_return: bool,
     max_record_bytes: usize,
     /// What to suggest if a record exceeds the limit.
@@ -83,8 +84,10 @@ impl Stream {
                 self.line, self.size_advice
             )));
         }
+
         self.flush();
         self.buffer.drain(..std::mem::take(&mut self.start));
+
         let length = self.buffer.len();
         while !self.is_at_end && self.buffer.len() == length {
             self.buffer.resize(length + CHUNK_BYTES, 0);
@@ -104,11 +107,13 @@ impl Stream {
         Ok(self.pending().get(at).copied())
     }
 
+    /// Drops the first `count` pending bytes, and counts the lines that end in them.
     pub(super) fn consume(&mut self, count: usize) {
         for &byte in &self.buffer[self.start..self.start + count] {
             self.line += u64::from(byte == b'\r' || (byte == b'\n' && !self.is_after_return));
             self.is_after_return = byte == b'\r';
         }
+
         self.start += count;
         self.cursor = self.cursor.saturating_sub(count);
     }
@@ -143,14 +148,13 @@ impl Stream {
         self.batch_bytes = 0;
         if !self.batch.is_empty() {
             // Treat a dropped receiver as EOF, since the tool is exiting.
-            self.is_at_end |= self
-                .sender
-                .blocking_send(std::mem::take(&mut self.batch))
-                .is_err();
+            let sent = self.sender.blocking_send(std::mem::take(&mut self.batch));
+            self.is_at_end |= sent.is_err();
         }
     }
 }
 
+/// Reading does not consume: the bytes stay pending until the parser calls [`Stream::consume`].
 impl Read for Stream {
     #[inline]
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
