@@ -22,14 +22,15 @@ use super::topic_configs;
 /// The minimum record age that triggers a check of the topic's retention.
 const RETENTION_CHECK_AGE_MS: i64 = 60_000;
 
+/// A record whose destination must be checked before it is sent.
 #[derive(Clone, Copy)]
 pub(super) struct PendingRecord<'a> {
     pub(super) record: ProducerRecord<'a>,
     pub(super) line: u64,
-    /// The topic that a JSON record was exported from, if the record specifies a partition.
-    pub(super) source: Option<&'a str>,
-    /// The topic that the record was exported from, even if it names no partition.
-    pub(super) original: Option<&'a str>,
+    /// The topic that a JSON record was exported from.
+    pub(super) exported_from: Option<&'a str>,
+    /// The same topic, unless `--partition` overrides the partitions of the input.
+    pub(super) partition_source: Option<&'a str>,
     /// How many records were sent before this one.
     pub(super) sent: u64,
 }
@@ -50,7 +51,7 @@ pub(super) struct Destination<'a> {
     /// How many partitions the records need, if that is known in advance.
     needed: Option<i32>,
     /// The round-robin counter for partitioning interactively typed lines.
-    next: usize,
+    round_robin_counter: usize,
 }
 
 impl<'a> Destination<'a> {
@@ -68,41 +69,47 @@ impl<'a> Destination<'a> {
             kept_since: BTreeMap::new(),
             created: BTreeSet::new(),
             needed: None,
-            next: 0,
+            round_robin_counter: 0,
         }
     }
 
     /// Sets the partition count that the upcoming records require.
-    pub(super) fn expect(&mut self, needed: Option<i32>) {
+    pub(super) fn expect_partitions(&mut self, needed: Option<i32>) {
         self.needed = needed;
     }
 
     /// Returns whether the record can skip the topic, partition and retention checks.
     pub(super) fn is_known(&self, record: &ProducerRecord<'_>) -> bool {
-        self.known.as_ref().is_some_and(|(name, count)| {
-            name == record.topic && record.partition.is_none_or(|it| it < *count)
-        }) && record.timestamp.is_none_or(|it| it >= self.oldest)
+        let Some((topic, count)) = &self.known else {
+            return false;
+        };
+
+        topic == record.topic
+            && record.partition.is_none_or(|partition| partition < *count)
+            && record
+                .timestamp
+                .is_none_or(|timestamp| timestamp >= self.oldest)
     }
 
     /// Checks that the record's topic and partition exist, fetching metadata once per topic.
     pub(super) async fn check(
         &mut self,
         session: &mut Session,
-        asked: &PendingRecord<'_>,
+        pending: &PendingRecord<'_>,
     ) -> anyhow::Result<()> {
-        let topic = asked.record.topic;
+        let topic = pending.record.topic;
         let mut count = match &self.known {
             Some((name, count)) if name == topic => *count,
-            _ => self.find(session, asked).await?,
+            _ => self.find_or_create(session, pending).await?,
         };
-        if let Some(partition) = asked
-            .record
-            .partition
-            .filter(|partition| *partition >= count)
+
+        if let Some(partition) = pending.record.partition
+            && partition >= count
         {
-            if !self.created.contains(topic) || asked.source.is_none() {
-                return Err(too_few_partitions(asked, count, partition + 1, None).into());
+            if !self.created.contains(topic) || pending.partition_source.is_none() {
+                return Err(too_few_partitions(pending, count, partition + 1, None).into());
             }
+
             count = partition + 1;
             self.add_partitions(session, topic, count).await?;
             if !session.quiet() {
@@ -111,16 +118,19 @@ impl<'a> Destination<'a> {
                 ));
             }
         }
+
         self.known = Some((topic.to_owned(), count));
-        self.oldest = self.check_age(session, &asked.record).await;
+        self.oldest = self.check_age(session, &pending.record).await;
         Ok(())
     }
 
     /// Warns once per topic if a record is already past retention. Returns the timestamp below
     /// which later records must be checked.
     async fn check_age(&mut self, session: &mut Session, record: &ProducerRecord<'_>) -> i64 {
-        let (topic, now) = (record.topic, SystemClock::new().now_ms());
+        let topic = record.topic;
+        let now = SystemClock::new().now_ms();
         let timestamp = record.timestamp.unwrap_or(now);
+
         let mut since = match self.kept_since.get(topic) {
             Some(since) => *since,
             None if timestamp >= now - RETENTION_CHECK_AGE_MS => {
@@ -130,14 +140,17 @@ impl<'a> Destination<'a> {
                 .await
                 .map_or(i64::MIN, |ms| now.saturating_sub(ms)),
         };
+
         if timestamp < since {
             session.warn(format_args!(
                 "topic '{topic}' will soon delete the record of {}, which is older than its \
                  retention.ms; to keep such records, set retention.ms=-1 and send them again",
                 time::utc_text(timestamp)
             ));
+            // No timestamp is below this cutoff, so the warning is not repeated.
             since = i64::MIN;
         }
+
         self.kept_since.insert(topic.to_owned(), since);
         since
     }
@@ -148,15 +161,11 @@ impl<'a> Destination<'a> {
 
     /// Returns whether the topic exists, or an error if it is missing and must not be created.
     pub(super) async fn exists(&self, topic: &str) -> anyhow::Result<bool> {
-        match self
-            .producer
-            .cluster()
-            .topic(topic, AutoCreate::Never)
-            .await
-        {
+        let cluster = self.producer.cluster();
+        match cluster.topic(topic, AutoCreate::Never).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
-                let advice = match self.near(topic).await {
-                    Some(near) => format!("did you mean '{near}'? If not, add --create"),
+                let advice = match self.similar_topic(topic).await {
+                    Some(similar) => format!("did you mean '{similar}'? If not, add --create"),
                     None => "add --create, or create it with 'ottla topics create'".to_owned(),
                 };
                 Err(Failure::new(format!("topic '{topic}' does not exist"))
@@ -175,72 +184,45 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns how many partitions the topic has. Creates a missing topic if the brokers allow it.
-    async fn find(
+    async fn find_or_create(
         &mut self,
         session: &mut Session,
-        asked: &PendingRecord<'_>,
+        pending: &PendingRecord<'_>,
     ) -> anyhow::Result<i32> {
-        let topic = asked.record.topic;
+        let topic = pending.record.topic;
         let exists = self.exists(topic).await?;
-        let notice = format!("topic '{topic}' does not exist yet");
-        retry_notices::ignore(RetryKind::MissingTopic);
-        let finding = self.producer.partitions_for(topic);
-        let count = match session
-            .with_notice(&format!("Looking for topic '{topic}'"), &notice, finding)
-            .await
-        {
-            Ok(found) => i32::try_from(found.partitions.len()).unwrap_or(i32::MAX),
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                let limit = self.max_block.as_millis();
-                let message = format!(
-                    "topic '{topic}' does not exist, and was not created within {limit} ms"
-                );
-                return Err(Failure::new(message)
-                    .with_code(ErrorCode::RequestTimedOut)
-                    .advise(format!(
-                        "create it with kafka-topics --create --topic {topic}"
-                    ))
-                    .into());
-            }
-            Err(error) => {
-                return Err(anyhow::Error::from(error).context(format!("topic '{topic}'")));
-            }
-        };
+
+        let count = self.wait_for_topic(session, topic).await?;
+
         // Records with explicit partitions need the source topic's partition count.
-        let original = match asked
-            .source
-            .filter(|source| asked.record.partition.is_some() && *source != topic)
-        {
-            Some(source) => self.partition_count(source).await,
-            None => None,
-        };
-        let needed = original.max(self.needed.filter(|_| asked.source.is_some()));
-        if exists {
-            return match needed.filter(|needed| *needed > count) {
-                Some(needed) => {
-                    Err(too_few_partitions(asked, count, needed, original.and(asked.source)).into())
-                }
-                None => Ok(count),
-            };
-        }
-        self.created.insert(topic.to_owned());
-        if let Some(original) = asked.original.filter(|original| *original != topic) {
-            let copied = topic_configs::copy(session, &self.admin(), original, topic)
-                .await
-                .map_err(|error| {
-                    Failure::new(format!(
-                        "failed to copy the configs of '{original}' to new topic '{topic}': {error}"
-                    ))
-                    .advise("set them with kafka-configs, then send the records again")
-                })?;
-            if !copied.is_empty() && !session.quiet() {
-                session.warn(format_args!(
-                    "new topic '{topic}' has the configs of '{original}': {}",
-                    copied.join(", ")
-                ));
+        let source_count = match pending.partition_source {
+            Some(source) if pending.record.partition.is_some() && source != topic => {
+                self.partition_count(source).await
             }
+            _ => None,
+        };
+        let scanned_count = self.needed.filter(|_| pending.partition_source.is_some());
+        let larger_count = source_count
+            .max(scanned_count)
+            .filter(|needed| *needed > count);
+
+        if exists {
+            let Some(needed) = larger_count else {
+                return Ok(count);
+            };
+            let source = source_count.and(pending.partition_source);
+            return Err(too_few_partitions(pending, count, needed, source).into());
         }
-        if let Some(needed) = needed.filter(|needed| *needed > count) {
+
+        // The brokers have just created the topic, so it may be adapted to the records.
+        self.created.insert(topic.to_owned());
+        if let Some(source) = pending.exported_from
+            && source != topic
+        {
+            self.copy_configs(session, source, topic).await?;
+        }
+
+        if let Some(needed) = larger_count {
             self.add_partitions(session, topic, needed).await?;
             if !session.quiet() {
                 session.warn(format_args!(
@@ -249,17 +231,67 @@ impl<'a> Destination<'a> {
             }
             return Ok(needed);
         }
+
         if session.terminals.stderr && !session.quiet() {
-            let near = self
-                .near(topic)
-                .await
-                .filter(|near| asked.source != Some(near.as_str()));
-            let near = near
-                .map(|near| format!("; did you mean '{near}'?"))
-                .unwrap_or_default();
-            session.warn(format_args!("created topic '{topic}'{near}"));
+            let suggestion = match self.similar_topic(topic).await {
+                Some(similar) if pending.partition_source != Some(similar.as_str()) => {
+                    format!("; did you mean '{similar}'?")
+                }
+                _ => String::new(),
+            };
+            session.warn(format_args!("created topic '{topic}'{suggestion}"));
         }
         Ok(count)
+    }
+
+    /// Waits for the topic's metadata, which may auto-create it, and returns its partition count.
+    async fn wait_for_topic(&self, session: &mut Session, topic: &str) -> anyhow::Result<i32> {
+        let message = format!("Looking for topic '{topic}'");
+        let notice = format!("topic '{topic}' does not exist yet");
+        retry_notices::ignore(RetryKind::MissingTopic);
+
+        let finding = self.producer.partitions_for(topic);
+        match session.with_notice(&message, &notice, finding).await {
+            Ok(found) => Ok(i32::try_from(found.partitions.len()).unwrap_or(i32::MAX)),
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
+                let limit = self.max_block.as_millis();
+                let message = format!(
+                    "topic '{topic}' does not exist, and was not created within {limit} ms"
+                );
+                Err(Failure::new(message)
+                    .with_code(ErrorCode::RequestTimedOut)
+                    .advise(format!(
+                        "create it with kafka-topics --create --topic {topic}"
+                    ))
+                    .into())
+            }
+            Err(error) => Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
+        }
+    }
+
+    /// Gives a new topic the configs of the topic that its records were exported from.
+    async fn copy_configs(
+        &self,
+        session: &mut Session,
+        source: &str,
+        topic: &str,
+    ) -> Result<(), Failure> {
+        let copied = topic_configs::copy(session, &self.admin(), source, topic)
+            .await
+            .map_err(|error| {
+                Failure::new(format!(
+                    "failed to copy the configs of '{source}' to new topic '{topic}': {error}"
+                ))
+                .advise("set them with kafka-configs, then send the records again")
+            })?;
+
+        if !copied.is_empty() && !session.quiet() {
+            session.warn(format_args!(
+                "new topic '{topic}' has the configs of '{source}': {}",
+                copied.join(", ")
+            ));
+        }
+        Ok(())
     }
 
     async fn partition_count(&self, topic: &str) -> Option<i32> {
@@ -273,7 +305,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns the existing topic with the most similar name.
-    async fn near(&self, topic: &str) -> Option<String> {
+    async fn similar_topic(&self, topic: &str) -> Option<String> {
         let response = self
             .producer
             .cluster()
@@ -312,6 +344,7 @@ impl<'a> Destination<'a> {
             return Err(anyhow::Error::from(error)
                 .context(format!("cannot add partitions to topic '{topic}'")));
         }
+
         CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(count))
             .wait_for_brokers(session, &self.admin())
             .await;
@@ -323,48 +356,57 @@ impl<'a> Destination<'a> {
     pub(super) fn round_robin(&mut self, topic: &str) -> Option<i32> {
         let metadata = self.producer.cluster().metadata();
         let partitions = &metadata.topic(topic)?.partitions;
-        let led: Vec<i32> = partitions
+        let with_leader: Vec<i32> = partitions
             .iter()
-            .filter(|it| it.leader.is_some())
-            .map(|it| it.partition)
+            .filter(|info| info.leader.is_some())
+            .map(|info| info.partition)
             .collect();
-        let partition = led.get(self.next % led.len().max(1)).copied();
-        self.next += 1;
+
+        let partition = with_leader
+            .get(self.round_robin_counter % with_leader.len().max(1))
+            .copied();
+        self.round_robin_counter += 1;
         partition
     }
 }
 
+/// Returns the error for a topic with `count` partitions. `source` is the topic that the records
+/// come from, if its partition count is known.
 fn too_few_partitions(
-    asked: &PendingRecord<'_>,
+    pending: &PendingRecord<'_>,
     count: i32,
     needed: i32,
     source: Option<&str>,
 ) -> Failure {
     let PendingRecord {
         record, line, sent, ..
-    } = asked;
-    let (topic, s) = (record.topic, if count == 1 { "" } else { "s" });
+    } = pending;
+    let topic = record.topic;
+    let plural = if count == 1 { "" } else { "s" };
+
     let so_far = match sent {
         0 => "nothing was sent".to_owned(),
         1 => "1 record was sent before".to_owned(),
         sent => format!("{sent} records were sent before"),
     };
+
     let why = match source {
         Some(source) => format!("its records come from '{source}', which has {needed}"),
-        None if sent == &0 && asked.source.is_some() => format!(
+        None if *sent == 0 && pending.partition_source.is_some() => format!(
             "its records name partitions up to {}, counted from 0",
             needed - 1
         ),
         None => format!("line {line} names partition {}, counted from 0", needed - 1),
     };
+
     let failure = Failure::new(format!(
-        "topic '{topic}' has {count} partition{s}, but {why} ({so_far})"
+        "topic '{topic}' has {count} partition{plural}, but {why} ({so_far})"
     ));
-    let more =
+    let advice =
         format!("add partitions with kafka-topics --alter --topic {topic} --partitions {needed}");
-    failure.advise(if asked.source.is_some() {
-        format!("{more}, or let keys choose them with --repartition")
+    failure.advise(if pending.partition_source.is_some() {
+        format!("{advice}, or let keys choose them with --repartition")
     } else {
-        more
+        advice
     })
 }

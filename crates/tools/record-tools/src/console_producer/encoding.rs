@@ -22,6 +22,7 @@ use crate::schema_options::{self, PARTS};
 
 const IGNORE_RULES: &str = "add --ignore-rules";
 
+/// Encodes keys and values. In each array of two, the key comes first, as in [`PARTS`].
 pub(super) struct RecordEncoder<'a> {
     schemas: &'a Schemas,
     encoders: [Option<Encoder>; 2],
@@ -38,7 +39,7 @@ struct UnregisteredSchema {
     schema: LocalSchema,
     subject: String,
     publication: PublishMode,
-    check_contract_rules: NoWriteRules,
+    rules_check: NoWriteRules,
 }
 
 /// The parts of a record that encoding replaces.
@@ -67,7 +68,7 @@ impl<'a> RecordEncoder<'a> {
         schemas: &'a Schemas,
         topic: Option<&str>,
     ) -> anyhow::Result<Option<RecordEncoder<'a>>> {
-        let mut encoding = RecordEncoder {
+        let mut record_encoder = RecordEncoder {
             schemas,
             encoders: [None, None],
             loaded: [None, None],
@@ -75,29 +76,30 @@ impl<'a> RecordEncoder<'a> {
             has_stored_key: false,
             has_warned_of_stored_key: false,
         };
-        for (at, part) in PARTS.into_iter().enumerate() {
-            let Some(choice) = &schemas.choices[at] else {
+
+        for (index, part) in PARTS.into_iter().enumerate() {
+            let Some(choice) = &schemas.choices[index] else {
                 continue;
             };
-            let finder = SchemaResolver {
+            let resolver = SchemaResolver {
                 schemas,
                 choice,
                 part,
                 topic,
             };
-            if choice.is_optional && !finder.should_use_default_subject(session).await? {
+            if choice.is_optional && !resolver.should_use_default_subject(session).await? {
                 continue;
             }
-            let (encoder, schema, unpublished) = finder.encoder().await?;
+
+            let (encoder, schema, unpublished) = resolver.encoder().await?;
             if let Some(warning) = encoder.warning().filter(|_| !session.quiet()) {
                 session.warn(warning);
             }
-            (
-                encoding.encoders[at],
-                encoding.loaded[at],
-                encoding.unpublished[at],
-            ) = (Some(encoder), Some(schema), unpublished);
-            if matches!(choice.naming, SchemaIdMode::Bare)
+            record_encoder.encoders[index] = Some(encoder);
+            record_encoder.loaded[index] = Some(schema);
+            record_encoder.unpublished[index] = unpublished;
+
+            if matches!(choice.id_mode, SchemaIdMode::Bare)
                 && schemas.registry.is_none()
                 && !session.quiet()
             {
@@ -107,16 +109,17 @@ impl<'a> RecordEncoder<'a> {
                 ));
             }
         }
-        Ok(Some(encoding)
-            .filter(|encoding| encoding.parts() != [false; 2] || schemas.key_size.is_some()))
+
+        let is_needed = record_encoder.has_schema() != [false; 2] || schemas.key_size.is_some();
+        Ok(is_needed.then_some(record_encoder))
     }
 
     /// Returns whether the key and the value are JSON to be encoded with a schema.
-    pub(super) fn parts(&self) -> [bool; 2] {
+    pub(super) fn has_schema(&self) -> [bool; 2] {
         self.encoders.each_ref().map(Option::is_some)
     }
 
-    pub(super) fn loaded(&self) -> [Option<&LocalSchema>; 2] {
+    pub(super) fn loaded_schemas(&self) -> [Option<&LocalSchema>; 2] {
         self.loaded.each_ref().map(Option::as_ref)
     }
 
@@ -153,37 +156,35 @@ impl<'a> RecordEncoder<'a> {
         place: &dyn Fn() -> String,
     ) -> anyhow::Result<Result<EncodedParts, Failure>> {
         let mut encoded = self.convert(record, place);
-        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
+
+        // The first valid record registers the schema, and is then encoded again with its id.
+        for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
             if encoded.is_ok()
                 && bytes.is_some()
                 && let (Some(unpublished), Some(choice)) =
-                    (self.unpublished[at].take(), &self.schemas.choices[at])
+                    (self.unpublished[index].take(), &self.schemas.choices[index])
             {
                 let UnregisteredSchema {
                     schema,
                     subject,
                     publication,
-                    check_contract_rules,
+                    rules_check,
                 } = unpublished;
+                let registry = registry(self.schemas)?;
                 let registered = schema
-                    .publish(
-                        registry(self.schemas)?,
-                        &subject,
-                        publication,
-                        self.schemas.normalize,
-                    )
+                    .publish(registry, &subject, publication, self.schemas.normalize)
                     .await?;
-                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(
-                    check_contract_rules,
-                    &registered,
-                    choice.place,
-                )?);
+
+                let encoder = Encoder::new(&*schema.parsed, &choice.codec)?;
+                self.encoders[index] =
+                    Some(encoder.naming(rules_check, &registered, choice.id_location)?);
                 encoded = self.convert(record, place);
             }
         }
         Ok(encoded)
     }
 
+    /// Encodes a record with the current encoders, without contacting the registry.
     fn convert(
         &self,
         record: &ProducerRecord<'_>,
@@ -193,15 +194,17 @@ impl<'a> RecordEncoder<'a> {
             parts: [None, None],
             headers: record.headers.to_vec(),
         };
-        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let (Some(encoder), Some(bytes)) = (&self.encoders[at], bytes) else {
+
+        for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
+            let (Some(encoder), Some(bytes)) = (&self.encoders[index], bytes) else {
                 continue;
             };
-            let part = PARTS[at];
+            let part = PARTS[index];
             let is_found_key = part == Part::Key && self.has_found_key_schema();
             if is_found_key && self.has_stored_key {
                 continue;
             }
+
             let mistake = |reason: String| {
                 let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
                 if is_found_key {
@@ -211,11 +214,14 @@ impl<'a> RecordEncoder<'a> {
                 }
             };
             let text = std::str::from_utf8(bytes).map_err(|_| {
-                match mistake("is not UTF-8".to_owned()) {
-                    failure if is_found_key => failure,
-                    failure => failure.advise("save the input as UTF-8"),
+                let failure = mistake("is not UTF-8".to_owned());
+                if is_found_key {
+                    failure
+                } else {
+                    failure.advise("save the input as UTF-8")
                 }
             })?;
+
             let mut out = Vec::with_capacity(bytes.len());
             let is_typed_key = part == Part::Key && self.schemas.has_typed_keys;
             let written = if is_typed_key {
@@ -224,13 +230,15 @@ impl<'a> RecordEncoder<'a> {
                 encoder.encode(text, &mut out)
             };
             written.map_err(|error| mistake(format!("does not fit its schema: {error}")))?;
-            encoded.parts[at] = Some(out);
+            encoded.parts[index] = Some(out);
+
             // Consumers prefer the schema id header, so drop a stale one from an exported record.
             encoded
                 .headers
                 .retain(|header| header.key != part.header().as_bytes());
             encoded.headers.extend(encoder.header().cloned());
         }
+
         if let (Some(size), Some(key)) = (self.schemas.key_size, record.key) {
             let mistake = || {
                 Failure::new(format!(
@@ -245,9 +253,12 @@ impl<'a> RecordEncoder<'a> {
     }
 }
 
+/// Encodes a decimal number in `size` bytes. Returns `None` if it does not fit.
 fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
     let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
-    matches!(number >> (8 * size - 1), 0 | -1).then(|| number.to_be_bytes()[8 - size..].to_vec())
+    // The number fits if all bits above those bytes repeat their sign bit.
+    let fits = matches!(number >> (8 * size - 1), 0 | -1);
+    fits.then(|| number.to_be_bytes()[8 - size..].to_vec())
 }
 
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
@@ -269,11 +280,10 @@ struct SchemaResolver<'a> {
 impl SchemaResolver<'_> {
     /// Returns whether the topic's default subject exists and should be used implicitly.
     async fn should_use_default_subject(&self, session: &mut Session) -> anyhow::Result<bool> {
-        let (registry, subject, part) = (
-            registry(self.schemas)?,
-            self.subject(None)?,
-            self.part.name(),
-        );
+        let registry = registry(self.schemas)?;
+        let subject = self.subject(None)?;
+        let part = self.part.name();
+
         match registry.latest(&subject).await {
             Ok(None) => return Ok(false),
             Ok(Some(_)) => {}
@@ -289,6 +299,7 @@ impl SchemaResolver<'_> {
             }
             Err(error) => return Err(to_user_error(&error, &format!("subject {subject}")).into()),
         }
+
         let url = registry.url();
         if self.schemas.only_warns {
             session.warn(format_args!(
@@ -312,10 +323,13 @@ impl SchemaResolver<'_> {
         let Some(registry) = &self.schemas.registry else {
             return Ok(NoWriteRules::without_registry());
         };
+
         let subject = self.subject(name).ok().or_else(|| found?.subject.clone());
         Ok(NoWriteRules::verify(registry, subject.as_deref(), IGNORE_RULES).await?)
     }
 
+    /// Returns the encoder and its schema. The third value is set if that schema still needs an id
+    /// from the registry.
     async fn encoder(&self) -> anyhow::Result<(Encoder, LocalSchema, Option<UnregisteredSchema>)> {
         let (mut schema, mut found) = self.load(&self.choice.source, None).await?;
         let name = self
@@ -324,12 +338,12 @@ impl SchemaResolver<'_> {
             .message
             .clone()
             .or_else(|| schema.parsed.name());
-        let (check_contract_rules, mut unpublished) = (
-            self.check_contract_rules(name.as_deref(), found.as_ref())
-                .await?,
-            None,
-        );
-        match self.choice.naming {
+        let rules_check = self
+            .check_contract_rules(name.as_deref(), found.as_ref())
+            .await?;
+
+        let mut unpublished = None;
+        match self.choice.id_mode {
             SchemaIdMode::Bare | SchemaIdMode::AsFound => {}
             SchemaIdMode::Latest => {
                 (schema, found) = self
@@ -338,7 +352,8 @@ impl SchemaResolver<'_> {
             }
             SchemaIdMode::Id(id) => found = Some(self.with_id(&*schema.parsed, id).await?),
             SchemaIdMode::Published(publication) => {
-                let (registry, subject) = (registry(self.schemas)?, self.subject(name.as_deref())?);
+                let registry = registry(self.schemas)?;
+                let subject = self.subject(name.as_deref())?;
                 let usages = match found.as_ref().and_then(|found| found.id) {
                     Some(id) => registry
                         .usages(id, Some(&subject), false)
@@ -346,19 +361,20 @@ impl SchemaResolver<'_> {
                         .unwrap_or_default(),
                     None => Vec::new(),
                 };
+
+                // An id that already belongs to the subject can be used as it is.
                 if usages.iter().all(|(known, _)| *known != subject) {
-                    (found, unpublished) = (
-                        None,
-                        Some(UnregisteredSchema {
-                            schema: schema.clone(),
-                            subject,
-                            publication,
-                            check_contract_rules,
-                        }),
-                    );
+                    found = None;
+                    unpublished = Some(UnregisteredSchema {
+                        schema: schema.clone(),
+                        subject,
+                        publication,
+                        rules_check,
+                    });
                 }
             }
         }
+
         let schema_type = schema.parsed.schema_type();
         if let Some(format) = self.schemas.format.filter(|format| *format != schema_type) {
             let failure = Failure::new(format!(
@@ -376,13 +392,13 @@ impl SchemaResolver<'_> {
             ))
             .into());
         }
+
         let encoder = Encoder::new(&*schema.parsed, &self.choice.codec)?;
         match found {
-            Some(found) => Ok((
-                encoder.naming(check_contract_rules, &found, self.choice.place)?,
-                schema,
-                None,
-            )),
+            Some(found) => {
+                let encoder = encoder.naming(rules_check, &found, self.choice.id_location)?;
+                Ok((encoder, schema, None))
+            }
             None => Ok((encoder, schema, unpublished)),
         }
     }
@@ -395,22 +411,19 @@ impl SchemaResolver<'_> {
     ) -> anyhow::Result<(LocalSchema, Option<RegisteredSchema>)> {
         let found = match source {
             Source::File(path) => {
-                return Ok((
-                    schema_options::load(
-                        path,
-                        self.schemas.format,
-                        &self.schemas.folders,
-                        self.references().await?,
-                    )?,
-                    None,
-                ));
+                let references = self.references().await?;
+                let schema = schema_options::load(
+                    path,
+                    self.schemas.format,
+                    &self.schemas.folders,
+                    references,
+                )?;
+                return Ok((schema, None));
             }
             Source::Text(schema_type, text) => {
-                let schema = LocalSchema::new(*schema_type, text, self.references().await?);
-                return Ok((
-                    schema.with_context(|| format!("{}.schema", self.part.name()))?,
-                    None,
-                ));
+                let schema = LocalSchema::new(*schema_type, text, self.references().await?)
+                    .with_context(|| format!("{}.schema", self.part.name()))?;
+                return Ok((schema, None));
             }
             Source::Model(schema) => return Ok((schema.clone(), None)),
             Source::Id(id) => self.fetch_by_id(*id).await?,
@@ -424,16 +437,16 @@ impl SchemaResolver<'_> {
                 })?
             }
         };
+
         let subject = found.subject.clone().unwrap_or_else(|| self.context());
         let references = registry(self.schemas)?
             .references(&subject, found.schema.references.clone())
             .await?;
-        Ok((
-            LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?,
-            Some(found),
-        ))
+        let schema = LocalSchema::new(found.schema.schema_type, &found.schema.text, references)?;
+        Ok((schema, Some(found)))
     }
 
+    /// Fetches a schema by id, and checks that it is in the schema context of the subject.
     async fn fetch_by_id(&self, id: i32) -> anyhow::Result<RegisteredSchema> {
         let subject = self.context();
         let found = registry(self.schemas)?
@@ -446,6 +459,7 @@ impl SchemaResolver<'_> {
         if subject.is_empty() {
             return Ok(found);
         }
+
         let other = found.subject.clone().unwrap_or_default();
         match registry(self.schemas)?.confine(&subject, found).await {
             Err(error) if error.is_not_found() => {
@@ -482,6 +496,7 @@ impl SchemaResolver<'_> {
                 others: serde_json::Map::new(),
             });
         };
+
         let resolved = registry.resolve(self.fetch_by_id(id).await?).await?;
         if resolved.parse()?.normalized()? != schema.normalized()? {
             let failure =
@@ -500,6 +515,7 @@ impl SchemaResolver<'_> {
         if self.choice.references.is_empty() {
             return Ok(References::default());
         }
+
         let registry = registry(self.schemas)?;
         let home = registry.home(&self.context()).await?;
         Ok(registry

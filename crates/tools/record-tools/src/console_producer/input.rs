@@ -11,6 +11,8 @@ use std::io::{self, Read};
 use memchr::{memchr2, memrchr2};
 use tokio::sync::mpsc;
 
+pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 const READ_SIZE_BYTES: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
 const QUEUE_CAPACITY: usize = 8;
@@ -18,21 +20,22 @@ const QUEUE_CAPACITY: usize = 8;
 /// Receives blocks of input from the reader thread.
 pub(super) struct BlockReader {
     blocks: mpsc::Receiver<io::Result<Vec<u8>>>,
-    used: std::sync::mpsc::Sender<Vec<u8>>,
+    recycled: std::sync::mpsc::Sender<Vec<u8>>,
 }
 
 impl BlockReader {
-    /// Spawns the reader thread. To bound memory, lines over `longest` bytes may be split.
+    /// Spawns the reader thread. To bound memory, lines over `max_line_bytes` may be split.
     pub(super) fn spawn(
         input: impl Read + Send + 'static,
-        longest: usize,
+        max_line_bytes: usize,
     ) -> io::Result<BlockReader> {
         let (sender, blocks) = mpsc::channel(QUEUE_CAPACITY);
-        let (used, reusable) = std::sync::mpsc::channel();
+        let (recycled, reusable) = std::sync::mpsc::channel();
+
         std::thread::Builder::new()
             .name("stdin".to_owned())
-            .spawn(move || read_blocks(input, &sender, &reusable, longest))?;
-        Ok(BlockReader { blocks, used })
+            .spawn(move || read_blocks(input, &sender, &reusable, max_line_bytes))?;
+        Ok(BlockReader { blocks, recycled })
     }
 
     /// Returns the next block, or `None` at the end of the input. Cancel-safe.
@@ -41,9 +44,9 @@ impl BlockReader {
     }
 
     /// Returns a block's buffer to the reader thread for reuse.
-    pub(super) fn done(&self, block: Vec<u8>) {
+    pub(super) fn recycle(&self, block: Vec<u8>) {
         // Ignore errors: the reader thread exits at EOF.
-        let _ = self.used.send(block);
+        let _ = self.recycled.send(block);
     }
 }
 
@@ -51,7 +54,7 @@ fn read_blocks(
     mut input: impl Read,
     blocks: &mpsc::Sender<io::Result<Vec<u8>>>,
     reusable: &std::sync::mpsc::Receiver<Vec<u8>>,
-    longest: usize,
+    max_line_bytes: usize,
 ) {
     let mut block = Vec::new();
     loop {
@@ -69,28 +72,28 @@ fn read_blocks(
             }
         };
         block.truncate(start + count);
+
         if count == 0 {
             if !block.is_empty() {
                 let _ = blocks.blocking_send(Ok(block));
             }
             return;
         }
-        if let Some(last) = memrchr2(b'\n', b'\r', &block[start..]) {
+
+        let full = if let Some(last) = memrchr2(b'\n', b'\r', &block[start..]) {
+            // The incomplete line after the last line end starts the next block.
+            let end = start + last + 1;
             let mut next: Vec<u8> = reusable.try_recv().unwrap_or_default();
             next.clear();
-            next.extend_from_slice(&block[start + last + 1..]);
-            block.truncate(start + last + 1);
-            if blocks
-                .blocking_send(Ok(std::mem::replace(&mut block, next)))
-                .is_err()
-            {
-                return;
-            }
-        } else if block.len() > longest
-            && blocks
-                .blocking_send(Ok(std::mem::take(&mut block)))
-                .is_err()
-        {
+            next.extend_from_slice(&block[end..]);
+            block.truncate(end);
+            std::mem::replace(&mut block, next)
+        } else if block.len() > max_line_bytes {
+            std::mem::take(&mut block)
+        } else {
+            continue;
+        };
+        if blocks.blocking_send(Ok(full)).is_err() {
             return;
         }
     }
@@ -113,6 +116,7 @@ impl LineSplitter {
         {
             *rest = after;
         }
+
         if rest.is_empty() {
             return None;
         }
@@ -129,18 +133,20 @@ impl LineSplitter {
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
     let mut rest = block
-        .strip_prefix("\u{feff}".as_bytes())
+        .strip_prefix(BYTE_ORDER_MARK)
         .unwrap_or(block)
         .trim_ascii_start();
     let first = LineSplitter::default().next(&mut rest)?.trim_ascii();
-    if matches!(
+
+    let opens_json = matches!(
         first,
         [b'{' | b'[']
             | b"[{"
             | b"[ {"
             | [b'{', b'"', .., b',' | b'{' | b'[']
             | [b'[', b'{', .., b',']
-    ) {
+    );
+    if opens_json {
         Some(
             "the input looks like multi-line JSON, but each line is sent as a record; use --input \
              values to send whole documents",
@@ -186,7 +192,7 @@ mod tests {
             while let Some(line) = lines.next(&mut rest) {
                 found.push(String::from_utf8(line.to_vec()).unwrap());
             }
-            blocks.done(block);
+            blocks.recycle(block);
         }
         found
     }

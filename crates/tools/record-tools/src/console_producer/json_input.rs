@@ -15,31 +15,39 @@ pub fn read_all(
     most: usize,
     has_schema: [bool; 2],
 ) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
-    let (mut open, mut records) = (JsonRecordSplitter::default(), Vec::new());
+    let mut splitter = JsonRecordSplitter::default();
+    let mut records = Vec::new();
+
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-        let stray = || {
+        let not_a_record = || {
             Failure::new(format!("line {number} is not a record"))
                 .advise("expected records like {\"key\":\"k\",\"value\":\"v\"}")
         };
-        for (number, record) in open.take(line.as_bytes(), number).ok_or_else(stray)? {
+        for (number, record) in splitter
+            .feed_line(line.as_bytes(), number)
+            .ok_or_else(not_a_record)?
+        {
             if records.len() == most {
                 return Err(Failure::new(format!("there are more than {most} records"))
                     .advise("send them with 'ottla produce'"));
             }
+
             let read = |by_schema| {
                 record_json::read(&record, number, by_schema).map(|record| (record, by_schema))
             };
-            let mut fewer =
+            // A key or value that was exported without its schema is read as stored bytes.
+            let mut fallbacks =
                 [[false, has_schema[1]], [has_schema[0], false], [false; 2]].into_iter();
-            let read = read(has_schema).or_else(|error| {
-                fewer
+            let parsed = read(has_schema).or_else(|error| {
+                fallbacks
                     .find_map(|by_schema| read(by_schema).ok())
                     .ok_or(error)
             });
-            records.push(read.map_err(|error| Failure::new(error.to_string()))?);
+            records.push(parsed.map_err(|error| Failure::new(error.to_string()))?);
         }
     }
-    open.finish().map_err(|failure| {
+
+    splitter.finish().map_err(|failure| {
         Failure::new(failure.message).advise("check that the file is complete")
     })?;
     Ok(records)
@@ -72,18 +80,19 @@ impl JsonRecordSplitter {
     }
 
     /// Like [`JsonRecordSplitter::feed_fragment`], but for a complete line.
-    pub(super) fn take(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
-        let ended = self.feed_fragment(line, number)?;
+    pub(super) fn feed_line(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
+        let completed = self.feed_fragment(line, number)?;
         if self.depth > 0 && !self.is_too_long {
             self.text.push(b'\n');
         }
-        Some(ended)
+        Some(completed)
     }
 
-    /// Drops the text of the incomplete record if it has more than `longest` bytes.
-    pub(super) fn limit(&mut self, longest: usize) {
-        if self.text.len() > longest {
-            (self.text, self.is_too_long) = (Vec::new(), true);
+    /// Drops the text of the incomplete record if it has more than `max_bytes`.
+    pub(super) fn limit(&mut self, max_bytes: usize) {
+        if self.text.len() > max_bytes {
+            self.text = Vec::new();
+            self.is_too_long = true;
         }
     }
 
@@ -94,7 +103,7 @@ impl JsonRecordSplitter {
         line: &[u8],
         number: u64,
     ) -> Option<Vec<(u64, Vec<u8>)>> {
-        let mut ended = Vec::new();
+        let mut completed = Vec::new();
         for &byte in line {
             if self.depth == 0 {
                 match byte {
@@ -111,6 +120,7 @@ impl JsonRecordSplitter {
                 }
                 continue;
             }
+
             if !self.is_too_long {
                 self.text.push(byte);
             }
@@ -128,11 +138,11 @@ impl JsonRecordSplitter {
                 }
                 if self.depth == 0 {
                     self.is_too_long = false;
-                    ended.push((self.line, std::mem::take(&mut self.text)));
+                    completed.push((self.line, std::mem::take(&mut self.text)));
                 }
             }
         }
-        Some(ended)
+        Some(completed)
     }
 
     /// Fails if the input ends inside a record or array, which suggests a truncated file.
@@ -164,7 +174,7 @@ mod tests {
         let mut records = JsonRecordSplitter::default();
         let mut all = Vec::new();
         for (at, line) in text.lines().enumerate() {
-            all.extend(records.take(line.as_bytes(), at as u64 + 1)?);
+            all.extend(records.feed_line(line.as_bytes(), at as u64 + 1)?);
         }
         records.finish().ok()?;
         Some(

@@ -31,25 +31,27 @@ pub(super) struct ParsedLine<'a> {
 }
 
 impl LineReader {
-    /// Creates the reader, ignoring unknown properties. With `compat`, even a one-character
+    /// Creates the reader, ignoring unknown properties. With `always_regex`, even a one-character
     /// `headers.separator` such as `|` or `.` is treated as a regex.
     pub(super) fn new(
         properties: &BTreeMap<String, String>,
-        compat: bool,
+        always_regex: bool,
     ) -> Result<LineReader, Failure> {
         let is_true = |name: &str| {
             properties
                 .get(name)
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
         };
+
         let text = |name: &str, default| properties.get(name).map_or(default, String::as_str);
         let key_separator = text("key.separator", "\t");
         let headers_delimiter = text("headers.delimiter", "\t");
         let headers_separator = text("headers.separator", ",");
         let headers_key_separator = text("headers.key.separator", ":");
         let null_marker = properties.get("null.marker").map(String::as_str);
-        let is_one = headers_separator.chars().count() == 1 && !compat;
-        let expression = if is_one {
+
+        let is_literal = headers_separator.chars().count() == 1 && !always_regex;
+        let expression = if is_literal {
             regex::escape(headers_separator)
         } else {
             headers_separator.to_owned()
@@ -60,51 +62,28 @@ impl LineReader {
             ))
             .advise("escape special characters with a backslash")
         })?;
-        let distinct = [
-            (
-                "headers.delimiter",
-                headers_delimiter,
-                "headers.separator",
-                Some(headers_separator),
-            ),
-            (
-                "headers.delimiter",
-                headers_delimiter,
-                "headers.key.separator",
-                Some(headers_key_separator),
-            ),
-            (
-                "headers.separator",
-                headers_separator,
-                "headers.key.separator",
-                Some(headers_key_separator),
-            ),
-            ("null.marker", key_separator, "key.separator", null_marker),
-            (
-                "null.marker",
-                headers_separator,
-                "headers.separator",
-                null_marker,
-            ),
-            (
-                "null.marker",
-                headers_delimiter,
-                "headers.delimiter",
-                null_marker,
-            ),
-            (
-                "null.marker",
-                headers_key_separator,
-                "headers.key.separator",
-                null_marker,
-            ),
+
+        // Each of these is the name of a property with its value.
+        let key = ("key.separator", Some(key_separator));
+        let delimiter = ("headers.delimiter", Some(headers_delimiter));
+        let separator = ("headers.separator", Some(headers_separator));
+        let header_key = ("headers.key.separator", Some(headers_key_separator));
+        let null = ("null.marker", null_marker);
+        let must_differ = [
+            (delimiter, separator),
+            (delimiter, header_key),
+            (separator, header_key),
+            (null, key),
+            (null, separator),
+            (null, delimiter),
+            (null, header_key),
         ];
-        if let Some((one, _, other, _)) = distinct
-            .into_iter()
-            .find(|(_, one, _, other)| Some(*one) == *other)
-        {
-            return Err(Failure::new(format!("{one} and {other} may not be equal")));
+        for ((one, one_value), (other, other_value)) in must_differ {
+            if one_value == other_value {
+                return Err(Failure::new(format!("{one} and {other} may not be equal")));
+            }
         }
+
         let finder = |text: &str| Finder::new(text).into_owned();
         Ok(LineReader {
             key_separator: is_true("parse.key").then(|| finder(key_separator)),
@@ -132,7 +111,7 @@ impl LineReader {
         headers: &mut Vec<RecordHeader>,
     ) -> Result<ParsedLine<'a>, Failure> {
         let mut rest = line;
-        let listed = match &self.headers_delimiter {
+        let header_list = match &self.headers_delimiter {
             Some(delimiter) => {
                 self.take_until_separator(line, &mut rest, delimiter, "headers delimiter", number)?
             }
@@ -144,41 +123,38 @@ impl LineReader {
             }
             None => None,
         };
-        if let Some(listed) = listed.filter(|listed| !self.is_null(listed)) {
-            for pair in self.split(listed) {
-                headers.push(self.header(pair, number)?);
+
+        if let Some(header_list) = header_list.filter(|header_list| !self.is_null(header_list)) {
+            for pair in self.split_headers(header_list) {
+                headers.push(self.parse_header(pair, number)?);
             }
         }
+
         Ok(ParsedLine {
             key: key.filter(|key| !self.is_null(key)),
             value: Some(rest).filter(|value| !self.is_null(value)),
         })
     }
 
-    /// Rewords an error of [`LineReader::parse`], unless `compat` requires Kafka's message.
-    pub(super) fn explained(
-        &self,
-        failure: Failure,
-        line: &[u8],
-        number: u64,
-        compat: bool,
-    ) -> Failure {
-        if compat || !failure.message.starts_with("No ") {
+    /// Rewords Kafka's error for a missing separator, to show the form that a line must have. Other
+    /// errors of [`LineReader::parse`] stay as they are.
+    pub(super) fn explain(&self, failure: Failure, line: &[u8], number: u64) -> Failure {
+        if !failure.message.starts_with("No ") {
             return failure;
         }
+
         let part = |name: &str, separator: &Option<Finder<'static>>| {
             separator.as_ref().map_or_else(String::new, |separator| {
                 format!("{name}{}", escape_separator(separator.needle()))
             })
         };
+        let header_key_separator = escape_separator(self.headers_key_separator.needle());
         let headers = part(
-            &format!(
-                "NAME{}VALUE",
-                escape_separator(self.headers_key_separator.needle())
-            ),
+            &format!("NAME{header_key_separator}VALUE"),
             &self.headers_delimiter,
         );
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
+
         Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line)))
             .advise("for another separator, add for example --reader-property key.separator=:")
     }
@@ -211,17 +187,19 @@ impl LineReader {
     }
 
     /// Splits like Java's `Pattern.split`, which drops trailing empty strings.
-    fn split<'a>(&self, list: &'a [u8]) -> Vec<&'a [u8]> {
+    fn split_headers<'a>(&self, list: &'a [u8]) -> Vec<&'a [u8]> {
         let mut parts = Vec::new();
         let mut start = 0;
         // If matching takes too long, the list is not split, so the line has no valid header.
         for found in self.headers_separator.find_all(list).unwrap_or_default() {
+            // As in Java, an empty match at the start does not produce an empty first part.
             if found.end == 0 {
                 continue;
             }
             parts.push(&list[start..found.start]);
             start = found.end;
         }
+
         if parts.is_empty() {
             return vec![list];
         }
@@ -232,7 +210,7 @@ impl LineReader {
         parts
     }
 
-    fn header(&self, pair: &[u8], number: u64) -> Result<RecordHeader, Failure> {
+    fn parse_header(&self, pair: &[u8], number: u64) -> Result<RecordHeader, Failure> {
         let Some(at) = self.headers_key_separator.find(pair) else {
             if self.ignore_error {
                 return Ok(RecordHeader {
@@ -245,6 +223,7 @@ impl LineReader {
                 "No header key separator found in pair '{pair}' on line number {number}"
             )));
         };
+
         let key = &pair[..at];
         if self.is_null(key) {
             let marker = String::from_utf8_lossy(key);
@@ -254,6 +233,7 @@ impl LineReader {
             );
             return Err(Failure::new(message));
         }
+
         let value = Some(&pair[at + self.headers_key_separator.needle().len()..])
             .filter(|value| !self.is_null(value));
         Ok(RecordHeader {

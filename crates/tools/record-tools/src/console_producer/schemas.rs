@@ -54,7 +54,7 @@ pub(super) fn args() -> Vec<Arg> {
         ),
         value("key-schema-id", "ID", "ID of the key schema"),
     ];
-    let of_files = [
+    let file_flags = [
         flag("no-register", "Fail instead of registering a new schema"),
         flag("bare", "Omit the schema ID from records"),
     ];
@@ -65,11 +65,12 @@ pub(super) fn args() -> Vec<Arg> {
              applied",
         ),
     ];
+
     schema_registry::args()
         .into_iter()
         .chain(registered)
         .chain(schema_options::file_args())
-        .chain(of_files)
+        .chain(file_flags)
         .chain(overrides)
         .collect()
 }
@@ -104,11 +105,11 @@ pub(super) enum SchemaIdMode {
 #[derive(Clone, Debug)]
 pub(super) struct SchemaChoice {
     pub(super) source: Source,
-    pub(super) naming: SchemaIdMode,
+    pub(super) id_mode: SchemaIdMode,
     pub(super) subject: Option<String>,
     pub(super) strategy: SubjectNameStrategy,
     pub(super) references: Vec<Reference>,
-    pub(super) place: IdLocation,
+    pub(super) id_location: IdLocation,
     pub(super) codec: CodecOptions,
     /// Whether the schema is only implied, so the data is sent unencoded if its subject is missing.
     pub(super) is_optional: bool,
@@ -117,6 +118,7 @@ pub(super) struct SchemaChoice {
 /// The console producer's schema options.
 #[derive(Clone, Debug)]
 pub(super) struct Schemas {
+    /// The schemas of the keys and of the values, in that order.
     pub(super) choices: [Option<SchemaChoice>; 2],
     /// The key size in bytes, if a numeric key serializer is configured.
     pub(super) key_size: Option<usize>,
@@ -141,6 +143,34 @@ struct CommonProperties {
     validates: bool,
 }
 
+impl CommonProperties {
+    /// Reads these settings and removes them from `properties`.
+    fn take(
+        options: &Options,
+        properties: &mut Properties,
+        format: Option<SchemaType>,
+    ) -> anyhow::Result<Self> {
+        let registers = take_boolean(properties, "auto.register")?
+            .or(take_boolean(properties, "auto.register.schemas")?);
+        let common = CommonProperties {
+            format,
+            registers: registers.unwrap_or(true) && !options.has("no-register"),
+            uses_latest: take_boolean(properties, "use.latest.version")?.unwrap_or(false),
+            used_id: properties
+                .remove("use.schema.id")
+                .filter(|id| id.trim() != "-1")
+                .map(|id| number("use.schema.id", &id))
+                .transpose()?,
+            validates: take_boolean(properties, "json.fail.invalid.schema")?.unwrap_or(true),
+        };
+
+        // Ignore these properties: records are always encoded with the schema whose id they carry.
+        take_boolean(properties, "latest.compatibility.strict")?;
+        take_boolean(properties, "id.compatibility.strict")?;
+        Ok(common)
+    }
+}
+
 impl Schemas {
     /// Extracts the schema options from the reader properties. `format` is the Confluent reader's
     /// schema type, and `model` is the `--generate` source. Returns `None` if nothing is encoded.
@@ -152,63 +182,43 @@ impl Schemas {
         model: Option<&GeneratorSource>,
     ) -> anyhow::Result<Option<Schemas>> {
         let folders = schema_options::schema_search_paths(options)?;
+
+        // Each array of two describes the key and then the value.
         let mut has_flags = PARTS.map(|part| {
             KEY_VALUE_FLAGS
                 .iter()
                 .any(|name| options.has(&flag_name(part, name)))
         });
+        // `--generate` without a source generates from the schema of the value subject.
         let follows_subject = matches!(model, Some(GeneratorSource::Encoding)) && !has_flags[1];
         has_flags[1] |= follows_subject;
-        let has_file = options.has("key-schema") || options.has("value-schema");
-        options.conflict(
-            "bare",
-            &[
-                "no-register",
-                "key-subject",
-                "value-subject",
-                "key-schema-id",
-                "value-schema-id",
-            ],
-        )?;
-        if let Some(flag) = ["bare", "no-register"]
-            .into_iter()
-            .find(|flag| options.has(flag) && !has_file && format.is_none())
-        {
-            return Err(Usage(format!(
-                "--{flag} needs --value-schema FILE or --key-schema FILE"
-            ))
-            .into());
-        }
-        options.conflict(
-            "plain-keys",
-            &KEY_VALUE_FLAGS
-                .map(|name| flag_name(Part::Key, name))
-                .each_ref()
-                .map(String::as_str),
-        )?;
+
+        check_flag_conflicts(options, format)?;
+
         let is_json = options.last("input") == Some("json");
-        let is_unasked = format.is_none()
+        // If nothing asks for a schema, only a detected local registry can supply one.
+        let is_implicit = format.is_none()
             && has_flags == [false; 2]
             && !schema_options::has_registry_flag(options);
-        let registry = if is_unasked {
+        let registry = if is_implicit {
             // Exported records already have their final bytes, so do not look for a schema.
-            let may_look = session.terminals.stdout
+            let may_detect = session.terminals.stdout
                 && !is_json
                 && options.has("topic")
                 && !properties.keys().any(|key| is_registry_property(key));
-            let Some(local) = may_look
-                .then(|| find_local_registry(session, options))
-                .transpose()?
-                .flatten()
-            else {
+            if !may_detect {
+                return Ok(None);
+            }
+            let Some(local) = find_local_registry(session, options)? else {
                 return Ok(None);
             };
             Some(local)
         } else {
+            let registry_properties = schema_options::take_registry_properties(properties);
             find_registry(
                 session,
                 options,
-                &schema_options::take_registry_properties(properties),
+                &registry_properties,
                 format,
                 follows_subject,
             )?
@@ -220,42 +230,31 @@ impl Schemas {
         }
         let registry =
             registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
-        // No schema was requested, so schema properties are still reported as unknown.
-        let mut of_lines = properties.clone();
-        of_lines.retain(|key, _| key == "topic" || key == "parse.key");
-        let properties = if is_unasked {
-            &mut of_lines
+
+        // If no schema was requested, work on a copy without the schema properties. They stay in
+        // the caller's map, so that they are reported as unknown.
+        let mut line_properties = properties.clone();
+        line_properties.retain(|key, _| key == "topic" || key == "parse.key");
+        let properties = if is_implicit {
+            &mut line_properties
         } else {
             properties
         };
-        let registers = take_boolean(properties, "auto.register")?
-            .or(take_boolean(properties, "auto.register.schemas")?);
-        let shared = CommonProperties {
-            format,
-            registers: registers.unwrap_or(true) && !options.has("no-register"),
-            uses_latest: take_boolean(properties, "use.latest.version")?.unwrap_or(false),
-            used_id: properties
-                .remove("use.schema.id")
-                .filter(|id| id.trim() != "-1")
-                .map(|id| number("use.schema.id", &id))
-                .transpose()?,
-            validates: take_boolean(properties, "json.fail.invalid.schema")?.unwrap_or(true),
-        };
-        // Ignore this property: records are always encoded with the schema whose id they carry.
-        take_boolean(properties, "latest.compatibility.strict")?;
-        take_boolean(properties, "id.compatibility.strict")?;
+
+        let common = CommonProperties::take(options, properties, format)?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
+
         let serializer = properties.remove("key.serializer");
-        let key_size = serializer
-            .as_deref()
-            .map(serialized_key_size)
-            .transpose()?
-            .flatten();
+        let key_size = match &serializer {
+            Some(class) => serialized_key_size(class)?,
+            None => None,
+        };
         if serializer.is_some() && has_flags[0] {
             return Err(
                 Usage::new("key.serializer cannot be used with a schema for the keys").into(),
             );
         }
+
         let parses_keys = properties
             .get("parse.key")
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
@@ -264,50 +263,56 @@ impl Schemas {
             format.is_some() && parses_keys,
             !deletes && (format.is_some() || !has_flags[0]),
         ];
-        let has_keys = parses_keys
-            || deletes
-            || is_json
-            || options.has("key")
-            || options.has("key-field")
-            || options.values("format").iter().any(|it| it.contains("%k"));
-        let seeks_key_schema = (has_keys || model.is_some())
-            && registry.is_some()
-            && serializer.is_none()
-            && !options.has("plain-keys");
+
         let mut choices = [None, None];
-        for (at, part) in PARTS.into_iter().enumerate() {
+        for (index, part) in PARTS.into_iter().enumerate() {
             let is_serialized = part == Part::Key && serializer.is_some();
-            let is_wanted = has_flags[at] || (is_needed[at] && !is_serialized);
+            let is_wanted = has_flags[index] || (is_needed[index] && !is_serialized);
             let choice = match model {
                 // With an explicit registry, register the schema as if it came from --value-schema.
                 Some(GeneratorSource::Schema(schema))
-                    if part == Part::Value && is_wanted && !has_flags[at] && !is_unasked =>
+                    if part == Part::Value && is_wanted && !has_flags[index] && !is_implicit =>
                 {
-                    Some(SchemaChoice::from_generator_schema(schema, shared))
+                    Some(SchemaChoice::from_generator_schema(schema, common))
                 }
                 _ => choose_schema(
                     options,
                     properties,
                     part,
-                    shared,
+                    common,
                     registry.is_some(),
                     is_wanted,
                 )?,
             };
-            choices[at] = choice
+            choices[index] = choice
                 .filter(|_| !is_serialized)
                 .map(|choice| SchemaChoice {
-                    is_optional: is_unasked,
+                    is_optional: is_implicit,
                     ..choice
                 });
         }
+
+        // Keys without a schema of their own use the topic's key subject, if it exists.
+        let has_keys = parses_keys
+            || deletes
+            || is_json
+            || options.has("key")
+            || options.has("key-field")
+            || options
+                .values("format")
+                .iter()
+                .any(|template| template.contains("%k"));
+        let seeks_key_schema = (has_keys || model.is_some())
+            && registry.is_some()
+            && serializer.is_none()
+            && !options.has("plain-keys");
         if choices[0].is_none() && seeks_key_schema {
             match properties.get("topic") {
                 Some(topic) => {
                     choices[0] = Some(SchemaChoice::from_key_subject(
                         topic,
                         choices[1].as_ref(),
-                        shared,
+                        common,
                     ))
                 }
                 None if session.quiet() => {}
@@ -317,11 +322,14 @@ impl Schemas {
                 ),
             }
         }
+
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
-        choices.iter_mut().flatten().for_each(|choice| {
-            choice.codec.plain_json |= model.is_some() || options.last("input") == Some("csv")
-        });
+        let is_plain_json = model.is_some() || options.last("input") == Some("csv");
+        for choice in choices.iter_mut().flatten() {
+            choice.codec.plain_json |= is_plain_json;
+        }
         schema_options::refuse_unsupported(properties)?;
+
         if choices[1].is_none()
             && !deletes
             && schema_options::has_registry_flag(options)
@@ -332,10 +340,11 @@ impl Schemas {
                  with --value-subject",
             );
         }
+
         let is_text = format.is_none() && (!is_json || options.has("key"));
         let has_typed_keys =
             is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
-        let only_warns = is_unasked && (!session.terminals.stdin || options.has("file"));
+        let only_warns = is_implicit && (!session.terminals.stdin || options.has("file"));
         Ok(Some(Schemas {
             choices,
             key_size,
@@ -350,16 +359,16 @@ impl Schemas {
 }
 
 impl SchemaChoice {
-    fn from_generator_schema(schema: &LocalSchema, shared: CommonProperties) -> SchemaChoice {
+    fn from_generator_schema(schema: &LocalSchema, common: CommonProperties) -> SchemaChoice {
         SchemaChoice {
             source: Source::Model(schema.clone()),
-            naming: SchemaIdMode::Published(PublishMode::Register),
+            id_mode: SchemaIdMode::Published(PublishMode::Register),
             subject: None,
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
-            place: IdLocation::Prefix,
+            id_location: IdLocation::Prefix,
             codec: CodecOptions {
-                validate: shared.validates,
+                validate: common.validates,
                 ..CodecOptions::default()
             },
             is_optional: false,
@@ -370,21 +379,21 @@ impl SchemaChoice {
     fn from_key_subject(
         topic: &str,
         values: Option<&SchemaChoice>,
-        shared: CommonProperties,
+        common: CommonProperties,
     ) -> SchemaChoice {
-        let of_values = values
+        let value_subject = values
             .and_then(|values| values.subject.as_deref())
             .unwrap_or_default();
         SchemaChoice {
             source: Source::Version(Version::Latest),
-            naming: SchemaIdMode::AsFound,
-            subject: Some(qualify_reference(of_values, &format!("{topic}-key"))),
+            id_mode: SchemaIdMode::AsFound,
+            subject: Some(qualify_reference(value_subject, &format!("{topic}-key"))),
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
-            place: IdLocation::Prefix,
+            id_location: IdLocation::Prefix,
             codec: CodecOptions {
-                plain_json: shared.format.is_none(),
-                validate: shared.validates,
+                plain_json: common.format.is_none(),
+                validate: common.validates,
                 ..CodecOptions::default()
             },
             is_optional: true,
@@ -392,32 +401,60 @@ impl SchemaChoice {
     }
 }
 
+fn check_flag_conflicts(options: &Options, format: Option<SchemaType>) -> Result<(), Usage> {
+    options.conflict(
+        "bare",
+        &[
+            "no-register",
+            "key-subject",
+            "value-subject",
+            "key-schema-id",
+            "value-schema-id",
+        ],
+    )?;
+
+    let has_file = options.has("key-schema") || options.has("value-schema");
+    if let Some(flag) = ["bare", "no-register"]
+        .into_iter()
+        .find(|flag| options.has(flag) && !has_file && format.is_none())
+    {
+        return Err(Usage(format!(
+            "--{flag} needs --value-schema FILE or --key-schema FILE"
+        )));
+    }
+
+    let key_flags = KEY_VALUE_FLAGS.map(|name| flag_name(Part::Key, name));
+    options.conflict("plain-keys", &key_flags.each_ref().map(String::as_str))
+}
+
 /// Returns the schema registry to use when a schema was requested.
 fn find_registry(
     session: &mut Session,
     options: &Options,
-    own: &Properties,
+    properties: &Properties,
     format: Option<SchemaType>,
     follows_subject: bool,
 ) -> anyhow::Result<Option<Registry>> {
     if options.has("bare") {
         return Ok(None);
     }
-    let named = schema_options::registry(session, options, own, format.is_some())?;
+    let named = schema_options::registry(session, options, properties, format.is_some())?;
+
     // In a script, auto-detect a registry only if a flag requires one (schema files do not): the
     // output must not depend on whether a registry happens to be running.
     let needs_registry = |part: Part| {
         let has = |name: &str| options.has(&flag_name(part, name));
         has("subject") || (!has("schema") && KEY_VALUE_FLAGS.into_iter().any(has))
     };
-    let may_look = session.terminals.stdout
+    let may_detect = session.terminals.stdout
         || follows_subject
         || options.has("no-register")
         || PARTS.into_iter().any(needs_registry);
-    if named.is_some() || !may_look || own.keys().any(|key| key != RULES_DISABLED) {
+    if named.is_some() || !may_detect || properties.keys().any(|key| key != RULES_DISABLED) {
         return Ok(named);
     }
-    let ignores_rules = take_boolean(&mut own.clone(), RULES_DISABLED)?.unwrap_or(false);
+
+    let ignores_rules = take_boolean(&mut properties.clone(), RULES_DISABLED)?.unwrap_or(false);
     Ok(find_local_registry(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
 }
 
@@ -433,7 +470,7 @@ fn choose_schema(
     options: &Options,
     properties: &mut Properties,
     part: Part,
-    shared: CommonProperties,
+    common: CommonProperties,
     has_registry: bool,
     is_needed: bool,
 ) -> Result<Option<SchemaChoice>, Usage> {
@@ -442,20 +479,23 @@ fn choose_schema(
         KEY_VALUE_FLAGS.map(|flag| flag_name(part, flag));
     options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
     options.conflict(&subject_flag, &[id_flag.as_str()])?;
+
+    // Remove every property, also one that a flag overrides, or it would be reported as unknown.
     let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
     let by_id = take("schema.id")
         .map(|id| number(&format!("{name}.schema.id"), &id).map(Source::Id))
         .transpose()?;
-    let by_text = take("schema").map(|text| Source::Text(shared.format.unwrap_or_default(), text));
+    let by_text = take("schema").map(|text| Source::Text(common.format.unwrap_or_default(), text));
     let by_property = by_id.or(by_text).or(take("schema.file").map(Source::File));
     let message = options
         .value(&message_flag)?
         .map(str::to_owned)
         .or(take("schema.full.name").map(|text| text.trim().to_owned()));
     let references = take("refs")
-        .map(|text| references(name, &text))
+        .map(|text| parse_references(name, &text))
         .transpose()?
         .unwrap_or_default();
+
     let unsupported =
         |key: &str, class: &str| Usage(format!("{name}.{key}: {class} is not supported"));
     let strategy = match take("subject.name.strategy") {
@@ -464,7 +504,7 @@ fn choose_schema(
         }
         None => SubjectNameStrategy::TopicName,
     };
-    let place = match take("schema.id.serializer").as_deref().map(str::trim) {
+    let id_location = match take("schema.id.serializer").as_deref().map(str::trim) {
         None | Some("io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer") => {
             IdLocation::Prefix
         }
@@ -473,6 +513,7 @@ fn choose_schema(
         }
         Some(class) => return Err(unsupported("schema.id.serializer", class)),
     };
+
     let subject = options.value(&subject_flag)?.map(str::to_owned);
     let id = options
         .value(&id_flag)?
@@ -482,26 +523,28 @@ fn choose_schema(
         None | Some("latest") => Version::Latest,
         Some(text) => Version::Number(number(&format!("--{version_flag}"), text)?),
     };
+
     // As in Confluent, auto-registration overrides `use.schema.id` and the latest version.
-    let of_local = match shared.used_id {
-        _ if !has_registry && subject.is_none() && shared.registers => SchemaIdMode::Bare,
-        _ if shared.registers => SchemaIdMode::Published(PublishMode::Register),
+    let local_id_mode = match common.used_id {
+        _ if !has_registry && subject.is_none() && common.registers => SchemaIdMode::Bare,
+        _ if common.registers => SchemaIdMode::Published(PublishMode::Register),
         Some(id) => SchemaIdMode::Id(id),
-        None if shared.uses_latest => SchemaIdMode::Latest,
+        None if common.uses_latest => SchemaIdMode::Latest,
         None => SchemaIdMode::Published(PublishMode::LookUp),
     };
-    let (source, naming) = match (options.value(&file_flag)?, id, by_property) {
+
+    let (source, id_mode) = match (options.value(&file_flag)?, id, by_property) {
         (Some(path), id, _) => (
             Source::File(path.to_owned()),
-            id.map_or(of_local, SchemaIdMode::Id),
+            id.map_or(local_id_mode, SchemaIdMode::Id),
         ),
         (None, Some(id), _) => (Source::Id(id), SchemaIdMode::AsFound),
-        (None, None, Some(source)) if !options.has(&version_flag) => (source, of_local),
+        (None, None, Some(source)) if !options.has(&version_flag) => (source, local_id_mode),
         _ if !is_needed => return Ok(None),
-        _ => match shared.used_id {
+        _ => match common.used_id {
             Some(id) => (Source::Id(id), SchemaIdMode::AsFound),
-            None if shared.format.is_none()
-                || shared.uses_latest
+            None if common.format.is_none()
+                || common.uses_latest
                 || subject.is_some()
                 || options.has(&version_flag) =>
             {
@@ -520,24 +563,26 @@ fn choose_schema(
             }
         },
     };
+
     // `use.schema.id` replaces the given schema, which need only be compatible with it.
-    let (source, naming) = match naming {
+    let (source, id_mode) = match id_mode {
         SchemaIdMode::Id(used) if id.is_none() => (Source::Id(used), SchemaIdMode::AsFound),
-        _ => (source, naming),
+        _ => (source, id_mode),
     };
+
     let codec = CodecOptions {
-        plain_json: shared.format.is_none(),
+        plain_json: common.format.is_none(),
         message,
-        validate: shared.validates,
+        validate: common.validates,
         ..CodecOptions::default()
     };
     Ok(Some(SchemaChoice {
         source,
-        naming,
+        id_mode,
         subject,
         strategy,
         references,
-        place,
+        id_location,
         codec,
         is_optional: false,
     }))
@@ -551,7 +596,7 @@ fn number(name: &str, text: &str) -> Result<i32, Usage> {
         .ok_or_else(|| Usage(format!("{name} takes a number from 0, not '{text}'")))
 }
 
-fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
+fn parse_references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
     let list: Option<Vec<serde_json::Value>> = serde_json::from_str(text).ok();
     list.and_then(|list| list.iter().map(Reference::from_exact_json).collect())
         .ok_or_else(|| {

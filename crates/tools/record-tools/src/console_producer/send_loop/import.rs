@@ -5,9 +5,7 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_wire::common::text;
 
-use super::SendLoop;
-use super::json_input::JsonRecordSplitter;
-use super::options::ProducerArgs;
+use super::{JsonRecordSplitter, ProducerArgs, SendLoop};
 use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
@@ -21,7 +19,7 @@ impl SendLoop<'_> {
         let line = if std::str::from_utf8(line).is_ok() {
             line
         } else {
-            if !std::mem::replace(&mut self.is_latin1, true) {
+            if !std::mem::replace(&mut self.has_warned_of_latin1, true) {
                 self.progress.hide();
                 session.warn(format_args!(
                     "line {} is not UTF-8, so it is read as Latin-1",
@@ -31,10 +29,13 @@ impl SendLoop<'_> {
             decoded = text::decode(line);
             decoded.as_bytes()
         };
-        if self.records.is_empty() {
+
+        if self.json_splitter.is_empty() {
             if line.iter().all(u8::is_ascii_whitespace) {
                 return Ok(Ok(()));
             }
+
+            // Most lines are exactly one record, which needs no splitting.
             match self.read_json(line, self.line) {
                 Ok(record) => return self.send_json_record(session, record).await,
                 Err(error) if !error.may_be_valid_with_more_input() => {
@@ -42,39 +43,42 @@ impl SendLoop<'_> {
                 }
                 Err(_) => {}
             }
-        } else if self.records.has_open_record()
+        } else if self.json_splitter.has_open_record()
             && line.starts_with(b"{")
             && self.read_json(line, self.line).is_ok()
         {
             // An unindented, complete record means that the previous record was truncated.
-            let error = self.records.incomplete_record_error();
-            self.records = JsonRecordSplitter::default();
+            let error = self.json_splitter.incomplete_record_error();
+            self.json_splitter = JsonRecordSplitter::default();
             return Ok(Err(error.into()));
         }
-        let Some(ended) = self.records.take(line, self.line) else {
-            self.records = JsonRecordSplitter::default();
+
+        let Some(completed) = self.json_splitter.feed_line(line, self.line) else {
+            self.json_splitter = JsonRecordSplitter::default();
             let error = self
                 .read_json(line, self.line)
                 .err()
                 .map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
         };
-        self.send_json_records(session, ended).await
+        self.send_json_records(session, completed).await
     }
 
-    /// Parses a JSON record. A key exported without a schema is an error only if one was specified.
+    /// Parses a JSON record. If the key schema was only detected, and not asked for, a key that was
+    /// exported without a schema is accepted as it is.
     fn read_json(&mut self, text: &[u8], line: u64) -> Result<ParsedRecord, RecordJsonError> {
-        let read = record_json::read(text, line, self.by_schema);
-        let Some(encoding) = self
-            .encoding
+        let parsed = record_json::read(text, line, self.has_schema);
+        let Some(encoder) = self
+            .encoder
             .as_mut()
-            .filter(|encoding| encoding.has_found_key_schema())
+            .filter(|encoder| encoder.has_found_key_schema())
         else {
-            return read;
+            return parsed;
         };
-        encoding.has_stored_key = read.is_err() && self.request.key.is_none();
-        read.or_else(|error| {
-            record_json::read(text, line, [false, self.by_schema[1]]).map_err(|_| error)
+
+        encoder.has_stored_key = parsed.is_err() && self.args.key.is_none();
+        parsed.or_else(|error| {
+            record_json::read(text, line, [false, self.has_value_schema()]).map_err(|_| error)
         })
     }
 
@@ -82,15 +86,18 @@ impl SendLoop<'_> {
     pub(super) async fn send_json_records(
         &mut self,
         session: &mut Session,
-        ended: Vec<(u64, Vec<u8>)>,
+        completed: Vec<(u64, Vec<u8>)>,
     ) -> anyhow::Result<anyhow::Result<()>> {
-        let longest = self.max_line_bytes();
-        self.records.limit(longest);
-        for (line, text) in ended {
-            if text.is_empty() || text.len() > longest {
+        let max_bytes = self.max_line_bytes();
+        self.json_splitter.limit(max_bytes);
+
+        for (line, text) in completed {
+            // The splitter returns an empty text for a record that it dropped as too long.
+            if text.is_empty() || text.len() > max_bytes {
                 self.reject_oversized_record(line)?;
                 continue;
             }
+
             let record = match self.read_json(&text, line) {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
@@ -105,58 +112,48 @@ impl SendLoop<'_> {
     async fn send_json_record(
         &mut self,
         session: &mut Session,
-        mut read: ParsedRecord,
+        mut parsed: ParsedRecord,
     ) -> anyhow::Result<anyhow::Result<()>> {
-        let request = self.request;
-        let Some(topic) = request.topic.as_deref().or(read.topic.as_deref()) else {
+        let args = self.args;
+        let Some(topic) = args.topic.as_deref().or(parsed.topic.as_deref()) else {
             let failure = Failure::new(format!("line {}: topic is missing", self.line))
                 .advise("--topic sets it for all records");
             return Ok(Err(failure.into()));
         };
-        read.headers.extend_from_slice(&request.headers);
-        let ParsedRecord {
-            partition,
-            timestamp,
-            ref headers,
-            ..
-        } = read;
-        let (key, value) = (read.key.as_deref(), read.value.as_deref());
-        let record = with_overrides(
-            request,
-            ProducerRecord {
-                topic,
-                partition,
-                timestamp,
-                key,
-                value,
-                headers,
-            },
-        );
-        if let Some(encoding) = &mut self.encoding {
-            encoding.warn_if_key_unencoded(session, &record, self.line);
+
+        parsed.headers.extend_from_slice(&args.headers);
+        let imported = ProducerRecord {
+            topic,
+            partition: parsed.partition,
+            timestamp: parsed.timestamp,
+            key: parsed.key.as_deref(),
+            value: parsed.value.as_deref(),
+            headers: &parsed.headers,
+        };
+        let record = with_overrides(args, imported);
+
+        if let Some(encoder) = &mut self.encoder {
+            encoder.warn_if_key_unencoded(session, &record, self.line);
         }
-        self.send_record(
-            session,
-            record,
-            Some(read.topic.as_deref().unwrap_or(topic)),
-        )
-        .await?;
+        let exported_from = parsed.topic.as_deref().unwrap_or(topic);
+        self.send_record(session, record, Some(exported_from))
+            .await?;
         Ok(Ok(()))
     }
 }
 
 /// Applies the flags that override the fields of an imported record.
 pub(super) fn with_overrides<'a>(
-    request: &'a ProducerArgs,
+    args: &'a ProducerArgs,
     record: ProducerRecord<'a>,
 ) -> ProducerRecord<'a> {
     ProducerRecord {
-        topic: request.topic.as_deref().unwrap_or(record.topic),
-        partition: request
+        topic: args.topic.as_deref().unwrap_or(record.topic),
+        partition: args
             .partition
-            .or(record.partition.filter(|_| !request.repartition)),
-        timestamp: request.timestamp.or(record.timestamp),
-        key: request.key.as_deref().or(record.key),
+            .or(record.partition.filter(|_| !args.repartition)),
+        timestamp: args.timestamp.or(record.timestamp),
+        key: args.key.as_deref().or(record.key),
         ..record
     }
 }

@@ -1,0 +1,49 @@
+//! Lists what `KAFKA_CLI_COMPAT` changes in this tool. The other files read these settings instead
+//! of the variable. [`Session`] applies it to what all tools share, such as the form of errors.
+
+use ottla_cli::session::Session;
+
+/// The points in which this tool differs from Kafka's.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Behavior {
+    /// Whether missing flags take the defaults of Kafka's tool instead of the client's.
+    pub(super) uses_kafka_defaults: bool,
+    /// Whether a `headers.separator` of one character, such as `|`, is a regular expression too.
+    pub(super) always_splits_headers_by_regex: bool,
+    /// Whether bytes that are not UTF-8 become U+FFFD instead of being sent as they are.
+    pub(super) replaces_invalid_utf8: bool,
+    /// Whether to skip what text editors add to lines with fields: a byte order mark, and empty
+    /// lines that do not parse.
+    pub(super) skips_editor_artifacts: bool,
+    /// Whether the topic and partition are checked before a record is sent. Otherwise the producer
+    /// waits for them to appear.
+    pub(super) checks_destination: bool,
+
+    /// Whether a terminal gets line editing, a progress line and a summary.
+    pub(super) adapts_to_terminal: bool,
+    /// Whether deprecation notices go to standard output instead of standard error.
+    pub(super) prints_deprecations_to_stdout: bool,
+    /// Whether to warn about unknown reader properties and input that seems to have another format,
+    /// and to show the expected form of a line that lacks a separator.
+    pub(super) explains_mistakes: bool,
+    /// Whether an undelivered record makes the exit code 1.
+    pub(super) fails_if_undelivered: bool,
+}
+
+impl Behavior {
+    pub(super) fn of(session: &Session) -> Behavior {
+        let compat = session.compat();
+
+        Behavior {
+            uses_kafka_defaults: compat,
+            always_splits_headers_by_regex: compat,
+            replaces_invalid_utf8: compat,
+            skips_editor_artifacts: !compat,
+            checks_destination: !compat,
+            adapts_to_terminal: !compat,
+            prints_deprecations_to_stdout: compat,
+            explains_mistakes: !compat,
+            fails_if_undelivered: !compat,
+        }
+    }
+}

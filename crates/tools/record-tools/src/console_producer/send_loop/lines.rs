@@ -1,0 +1,264 @@
+//! Sends input that is read line by line, from the line editor or from a pipe or file.
+
+use anyhow::Context;
+use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::lost_brokers::OutageNotices;
+use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
+use ottla_wire::common::clock::Clock;
+use ottla_wire::common::text::Utf8Reader;
+
+use super::{Ending, Input, LINES_PER_TIMESTAMP, SendLoop, import};
+use crate::console_producer::input::{self, BYTE_ORDER_MARK, BlockReader, LineSplitter};
+use crate::console_producer::lookahead;
+use crate::console_producer::prompt::{Prompt, PromptInput};
+use crate::console_producer::source::{self, Source};
+
+impl SendLoop<'_> {
+    /// Sends the lines that the user types, and shows failures and outages as they happen.
+    pub(super) async fn send_typed_lines(&mut self, session: &mut Session) -> Ending {
+        let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes())
+            .context("cannot read from the terminal")?;
+        let mut notices = OutageNotices::new(self.producer.cluster());
+
+        loop {
+            let typed = tokio::select! {
+                typed = prompt.next() => typed.context("cannot read from the terminal")?,
+                () = self.deliveries.failures.added.notified() => {
+                    prompt.hide()?;
+                    self.report_failures(session);
+                    continue;
+                }
+                notice = notices.next(), if !session.quiet() => {
+                    prompt.hide()?;
+                    session.warn(notice);
+                    continue;
+                }
+            };
+
+            self.read_ms = None;
+            match typed {
+                PromptInput::Line(line) => self.send_line(session, &line).await?,
+                PromptInput::TooLong => {
+                    self.line += 1;
+                    self.reject_oversized_record(self.line)?;
+                }
+                PromptInput::End => return Ok(None),
+                PromptInput::Interrupted => return Ok(Some(Exit::INTERRUPTED)),
+            }
+        }
+    }
+
+    /// Sends the lines of a pipe, of a file, or of a terminal without the line editor.
+    pub(super) async fn send_streamed_lines(
+        &mut self,
+        session: &mut Session,
+    ) -> anyhow::Result<()> {
+        let args = self.args;
+        let path = &args.paths[0];
+        let unreadable = || format!("cannot read {}", source::name(path));
+        let reads_terminal = session.terminals.stdin && args.reads_stdin_lines();
+
+        let keeps_partitions =
+            matches!(args.input, Input::Json) && args.partition.is_none() && !args.repartition;
+        if args.behavior.checks_destination && keeps_partitions && args.topic.is_some() {
+            let scan = lookahead::partitions_needed(path);
+            let needed = session.with_progress("Scanning the input", scan).await;
+            self.destination.expect_partitions(needed);
+        }
+
+        let source = Source::new(path, &self.bytes_read);
+        let blocks = if self.reads_json() {
+            BlockReader::spawn(Utf8Reader::new(source), self.max_line_bytes())
+        } else {
+            BlockReader::spawn(source, self.max_line_bytes())
+        };
+        let mut blocks = blocks.with_context(unreadable)?;
+        let mut lines = LineSplitter::default();
+        let mut is_in_long_line = false;
+
+        loop {
+            self.presentation.print_plain_prompt(session)?;
+            let block = tokio::select! {
+                block = blocks.next() => block.with_context(unreadable)?,
+                () = self.deliveries.failures.added.notified(), if reads_terminal => {
+                    self.report_failures(session);
+                    continue;
+                }
+            };
+            let Some(block) = block else { return Ok(()) };
+
+            self.read_ms = None;
+            let mut rest = block.as_slice();
+            if self.line == 0 {
+                self.warn_about_format(session, path, &block);
+                if args.behavior.skips_editor_artifacts && args.input.has_fields() {
+                    rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
+                }
+            }
+
+            // An oversized line arrives in several blocks, of which only the last has a line end.
+            let lacks_line_end = || memchr::memchr2(b'\n', b'\r', &block).is_none();
+            if is_in_long_line || (block.len() > self.max_line_bytes() && lacks_line_end()) {
+                let is_first = !is_in_long_line;
+                is_in_long_line = lacks_line_end();
+                let fragment = lines.next(&mut rest).unwrap_or_default();
+                self.handle_fragment(session, fragment, is_first).await?;
+            }
+
+            while let Some(line) = lines.next(&mut rest) {
+                if args.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err() {
+                    let replaced = String::from_utf8_lossy(line);
+                    self.send_line(session, replaced.as_bytes()).await?;
+                } else {
+                    self.send_line(session, line).await?;
+                }
+                if !rest.is_empty() {
+                    self.presentation.print_plain_prompt(session)?;
+                }
+            }
+
+            blocks.recycle(block);
+            self.show_progress();
+            // This loop may never block, so yield to let signals and the producer's task run.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Warns if the start of the input does not look like UTF-8 with one record per line.
+    fn warn_about_format(&self, session: &mut Session, path: &str, block: &[u8]) {
+        let is_utf16 = block.starts_with(b"\xff\xfe") || block.starts_with(b"\xfe\xff");
+        if is_utf16 && self.args.behavior.explains_mistakes {
+            session.warn(format_args!(
+                "{} is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send text",
+                source::name(path)
+            ));
+        } else if self.args.checks_lines
+            && let Some(notice) = input::input_format_warning(block)
+        {
+            session.warn(notice);
+        }
+    }
+
+    fn report_failures(&self, session: &mut Session) {
+        if let Some(error) = self.deliveries.error(self.args) {
+            session.report(&error);
+        }
+    }
+
+    /// Handles a fragment of an oversized line, which in JSON may be an array of records.
+    async fn handle_fragment(
+        &mut self,
+        session: &mut Session,
+        fragment: &[u8],
+        is_first: bool,
+    ) -> anyhow::Result<()> {
+        self.line += u64::from(is_first);
+        if !matches!(self.args.input, Input::Json) {
+            if is_first {
+                self.reject_oversized_record(self.line)?;
+            }
+            return Ok(());
+        }
+
+        let completed = self
+            .json_splitter
+            .feed_fragment(fragment, self.line)
+            .ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
+        self.send_json_records(session, completed).await?
+    }
+
+    /// Parses one line in the input format, and sends its record.
+    pub(super) async fn send_line(
+        &mut self,
+        session: &mut Session,
+        line: &[u8],
+    ) -> anyhow::Result<()> {
+        self.line += 1;
+        if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
+            self.read_ms = None;
+        }
+
+        let args = self.args;
+        let base = args.base_record();
+        let mut headers = std::mem::take(&mut self.headers);
+        headers.clear();
+        // Editors leave empty lines, and skipping one that does not parse loses no data.
+        let is_blank = line.is_empty() && args.behavior.skips_editor_artifacts;
+
+        match &args.input {
+            Input::Lines(_) | Input::Template(_)
+                if self.has_value_schema() && line.trim_ascii().is_empty() => {}
+            Input::Lines(reader) => {
+                let timestamp = match base.timestamp {
+                    Some(fixed) => fixed,
+                    None => *self.read_ms.get_or_insert_with(|| self.clock.now_ms()),
+                };
+
+                match reader.parse(line, self.line, &mut headers) {
+                    Ok(parsed) => {
+                        headers.extend_from_slice(&args.headers);
+                        let record = ProducerRecord {
+                            timestamp: Some(timestamp),
+                            key: parsed.key.or(base.key),
+                            value: parsed.value,
+                            headers: &headers,
+                            ..base
+                        };
+                        self.send_record(session, record, None).await?;
+                    }
+                    Err(_) if is_blank => {}
+                    Err(mut failure) => {
+                        if args.behavior.explains_mistakes {
+                            failure = reader.explain(failure, line, self.line);
+                        }
+                        self.handle_invalid_line(session, failure.into())?;
+                    }
+                }
+            }
+            Input::Template(reader) => {
+                let mut record = base;
+                match reader.parse(line, self.line, &mut record, &mut headers) {
+                    Ok(()) => {
+                        headers.extend_from_slice(&args.headers);
+                        record.headers = &headers;
+                        self.send_record(session, record, None).await?;
+                    }
+                    Err(_) if is_blank => {}
+                    Err(failure) => self.handle_invalid_line(session, failure.into())?,
+                }
+            }
+            Input::Keys if is_blank => {}
+            Input::Keys | Input::OneTombstone => {
+                let record = ProducerRecord {
+                    key: base.key.or(Some(line)),
+                    ..base
+                };
+                self.send_record(session, record, None).await?;
+            }
+            Input::Json => {
+                // Try the fast parser for the consumer's own output before the general one.
+                let mut parser = std::mem::take(&mut self.export_parser);
+                if self.encoder.is_none()
+                    && self.json_splitter.is_empty()
+                    && let Some(exported) = parser.parse(line, &mut headers)
+                {
+                    headers.extend_from_slice(&args.headers);
+                    let record = ProducerRecord {
+                        headers: &headers,
+                        ..import::with_overrides(args, exported)
+                    };
+                    self.send_record(session, record, Some(exported.topic))
+                        .await?;
+                } else if let Err(error) = self.send_json_line(session, line).await? {
+                    self.handle_invalid_line(session, error)?;
+                }
+                self.export_parser = parser;
+            }
+            Input::Generated(_) => unreachable!("generated records have no lines"),
+        }
+
+        self.headers = headers;
+        Ok(())
+    }
+}

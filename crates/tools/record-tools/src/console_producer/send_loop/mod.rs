@@ -1,0 +1,349 @@
+//! Turns the input into records and passes them to the producer.
+//!
+//! [`SendLoop::send_all`] chooses how to read the input, and every record goes through
+//! [`SendLoop::send_record`].
+
+mod import;
+mod lines;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Context;
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::protocol::batch::RecordHeader;
+use ottla_wire::protocol::error_code::ErrorCode;
+
+use super::destination::{Destination, PendingRecord};
+use super::encoding::RecordEncoder;
+use super::generate::RecordGenerator;
+use super::json_input::JsonRecordSplitter;
+use super::options::{Input, ProducerArgs};
+use super::outcome::{Deliveries, Ending};
+use super::presentation::Presentation;
+use super::split::{InputSplitter, Item};
+use crate::console_consumer::progress::Progress;
+use crate::record_json::exported;
+
+/// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
+const LINES_PER_TIMESTAMP: u64 = 64;
+/// The extra line length allowed beyond the record size, for separators and field names.
+const LINE_OVERHEAD_BYTES: usize = 64 << 10;
+/// The maximum length of the JSON escape for one byte, as in `\u0000`.
+const MAX_JSON_ESCAPE_BYTES: usize = 6;
+
+pub(super) struct SendLoop<'a> {
+    producer: &'a Producer,
+    args: &'a ProducerArgs,
+    presentation: Presentation<'a>,
+    /// Whether typed lines without a key are sent round-robin. Off if a partitioner is configured.
+    is_round_robin: bool,
+    /// `max.request.size`, which no record can exceed.
+    max_request_size: usize,
+    destination: Destination<'a>,
+    encoder: Option<RecordEncoder<'a>>,
+    /// Whether keys and values are JSON that a schema encodes.
+    has_schema: [bool; 2],
+
+    pub(super) deliveries: Deliveries,
+    pub(super) progress: Progress,
+    bytes_read: Arc<AtomicU64>,
+
+    /// The number of the current line, counted from 1.
+    line: u64,
+    /// Collects JSON records that are spread over several lines.
+    json_splitter: JsonRecordSplitter,
+    export_parser: exported::Parser,
+    has_warned_of_latin1: bool,
+    /// The headers of the current record. All records reuse this list, which saves allocations.
+    headers: Vec<RecordHeader>,
+    /// When the current lines were read, in epoch milliseconds. Set at their first record.
+    read_ms: Option<i64>,
+    clock: SystemClock,
+}
+
+impl<'a> SendLoop<'a> {
+    pub(super) fn new(
+        producer: &'a Producer,
+        args: &'a ProducerArgs,
+        config: &ClientConfig,
+        presentation: Presentation<'a>,
+        encoder: Option<RecordEncoder<'a>>,
+        progress: Progress,
+    ) -> SendLoop<'a> {
+        let deliveries = Deliveries::default();
+        let failures = Arc::clone(&deliveries.failures);
+        producer.set_failure_listener(Arc::new(move |line, error| failures.add(line, error)));
+
+        SendLoop {
+            producer,
+            args,
+            presentation,
+            is_round_robin: presentation.is_interactive && !config.is_set("partitioner.class"),
+            max_request_size: config.size("max.request.size"),
+            destination: Destination::new(
+                producer,
+                config.millis("max.block.ms"),
+                args.needs_topic,
+            ),
+            has_schema: encoder
+                .as_ref()
+                .map_or([false; 2], RecordEncoder::has_schema),
+            encoder,
+            deliveries,
+            progress,
+            bytes_read: Arc::default(),
+            line: 0,
+            json_splitter: JsonRecordSplitter::default(),
+            export_parser: exported::Parser::default(),
+            has_warned_of_latin1: false,
+            headers: Vec::new(),
+            read_ms: None,
+            clock: SystemClock::new(),
+        }
+    }
+
+    /// Sends all input, stopping at the first invalid line or, with `--sync`, the first failed
+    /// send.
+    pub(super) async fn send_all(
+        &mut self,
+        session: &mut Session,
+        generator: Option<RecordGenerator>,
+    ) -> Ending {
+        // Report a misspelt topic before the user types a record.
+        if self.args.needs_topic
+            && let Some(topic) = &self.args.topic
+        {
+            self.destination.exists(topic).await?;
+        }
+
+        if let Some(generator) = generator {
+            Box::pin(self.send_generated(session, generator)).await?;
+            return Ok(None);
+        }
+        if matches!(self.args.input, Input::OneTombstone) {
+            self.send_line(session, &[]).await?;
+            return Ok(None);
+        }
+        if let Some(splitter) = &self.args.split {
+            Box::pin(self.send_split_input(session, splitter)).await?;
+            return Ok(None);
+        }
+
+        let interrupted = if self.presentation.is_interactive {
+            self.send_typed_lines(session).await?
+        } else {
+            self.send_streamed_lines(session).await?;
+            None
+        };
+        self.json_splitter.finish()?;
+        Ok(interrupted)
+    }
+
+    /// Sends generated records until the count is reached or a delivery fails.
+    async fn send_generated(
+        &mut self,
+        session: &mut Session,
+        mut generator: RecordGenerator,
+    ) -> anyhow::Result<()> {
+        let base = self.args.base_record();
+
+        while self.deliveries.failures.count() == 0
+            && let Some((key, value)) = generator.next().await?
+        {
+            self.line += 1;
+            let record = ProducerRecord {
+                key: key.as_ref().map(String::as_bytes).or(base.key),
+                value: Some(value.as_bytes()),
+                ..base
+            };
+            self.send_record(session, record, None).await?;
+
+            if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
+                // This loop may never block, so yield to let the runtime handle signals.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends input that is split by file, by a delimiter, by JSON value or by CSV row.
+    async fn send_split_input(
+        &mut self,
+        session: &mut Session,
+        splitter: &InputSplitter,
+    ) -> anyhow::Result<()> {
+        let base = self.args.base_record();
+        let paths = self.args.paths.clone();
+        let value_schema = self
+            .encoder
+            .as_ref()
+            .and_then(|encoder| encoder.loaded_schemas()[1])
+            .map(|schema| Arc::clone(&schema.parsed));
+        // Indentation and escapes make the input larger than its record.
+        let limit = self
+            .max_line_bytes()
+            .max(self.max_request_size.saturating_mul(MAX_JSON_ESCAPE_BYTES));
+
+        let mut batches = splitter
+            .clone()
+            .start(paths, limit, value_schema, Arc::clone(&self.bytes_read))
+            .context("cannot read the input")?;
+
+        while let Some(batch) = batches.recv().await {
+            self.read_ms = None;
+            for item in batch {
+                match item {
+                    Item::Record { number, value, .. } if splitter.value_flag().is_none() => {
+                        // `send_line` advances the line number itself.
+                        self.line = number - 1;
+                        self.send_line(session, &value).await?;
+                    }
+                    Item::Record { number, key, value } => {
+                        self.line = number;
+                        let record = ProducerRecord {
+                            key: key.as_deref().or(base.key),
+                            value: Some(&value),
+                            ..base
+                        };
+                        self.send_record(session, record, None).await?;
+                    }
+                    Item::Warning(warning) => {
+                        self.progress.hide();
+                        session.warn(warning);
+                    }
+                    Item::Failed(error) => return Err(error),
+                }
+            }
+
+            self.show_progress();
+            // This loop may never block, so yield to let the runtime handle signals.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Passes a record to the producer. `exported_from` is the source topic of an imported record.
+    async fn send_record(
+        &mut self,
+        session: &mut Session,
+        record: ProducerRecord<'_>,
+        exported_from: Option<&str>,
+    ) -> anyhow::Result<()> {
+        if self.args.behavior.checks_destination && !self.destination.is_known(&record) {
+            let pending = PendingRecord {
+                record,
+                line: self.line,
+                exported_from,
+                partition_source: exported_from.filter(|_| self.args.partition.is_none()),
+                sent: self.deliveries.accepted,
+            };
+            self.progress.hide();
+            // Box this rare call to keep the per-record future small.
+            Box::pin(self.destination.check(session, &pending)).await?;
+        }
+
+        let encoded = match &mut self.encoder {
+            Some(encoder) => {
+                let place = || self.args.place(self.line);
+                Some(Box::pin(encoder.encode(&record, &place)).await?)
+            }
+            None => None,
+        };
+        let mut record = match &encoded {
+            Some(Ok(encoded)) => encoded.replace(record),
+            Some(Err(failure)) => return self.handle_invalid_line(session, failure.clone().into()),
+            None => record,
+        };
+        if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
+            record.partition = self.destination.round_robin(record.topic);
+        }
+
+        self.deliveries.accepted += 1;
+        let line = self.line;
+        if self.args.sync {
+            let sent = match self.producer.send(record).await {
+                Ok(delivery) => delivery.wait().await,
+                Err(error) => Err(error),
+            };
+            self.deliveries.has_sync_failure = sent.is_err();
+            if let Err(error) = sent {
+                let message = format!("{} was not delivered: {error}", self.args.place(line));
+                return Err(Failure::new(message).caused_by(&error).into());
+            }
+            return Ok(());
+        }
+
+        // The producer passes the tag, here the line number, to the failure listener.
+        match self.producer.send_tagged(record, line).await {
+            Ok(_) => {}
+            Err(error @ ClientError::Transaction(TransactionError::InvalidState(_))) => {
+                self.deliveries.accepted -= 1;
+                let advice = "this tool does not support transactions; remove transactional.id";
+                return Err(Failure::new(error.to_string()).advise(advice).into());
+            }
+            Err(error) => self.deliveries.failures.add(line, error),
+        }
+        Ok(())
+    }
+
+    /// Handles an invalid line: fatal for a pipe, while an interactive user can retype it.
+    fn handle_invalid_line(
+        &mut self,
+        session: &mut Session,
+        error: anyhow::Error,
+    ) -> anyhow::Result<()> {
+        if !self.presentation.is_interactive {
+            return Err(error);
+        }
+
+        session.report(&error);
+        Ok(())
+    }
+
+    /// Counts an oversized record as failed, as the producer would if it got the whole record.
+    fn reject_oversized_record(&mut self, line: u64) -> anyhow::Result<()> {
+        let reason = format!(
+            "the record is larger than max.request.size, which is {} bytes",
+            self.max_request_size
+        );
+        if self.args.sync {
+            return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
+        }
+
+        let error = ApiError::new(ErrorCode::MessageTooLarge, Some(reason));
+        self.deliveries.accepted += 1;
+        self.deliveries.failures.add(line, error.into());
+        Ok(())
+    }
+
+    fn show_progress(&mut self) {
+        let bytes_read = self.bytes_read.load(Ordering::Relaxed);
+        self.progress
+            .set_input(self.deliveries.accepted, bytes_read);
+    }
+
+    fn has_value_schema(&self) -> bool {
+        self.has_schema[1]
+    }
+
+    fn reads_json(&self) -> bool {
+        matches!(self.args.input, Input::Json) || self.has_value_schema()
+    }
+
+    /// Returns the maximum length of a line that could still fit in one record.
+    fn max_line_bytes(&self) -> usize {
+        let factor = if self.reads_json() {
+            MAX_JSON_ESCAPE_BYTES
+        } else {
+            1
+        };
+        self.max_request_size
+            .saturating_mul(factor)
+            .saturating_add(LINE_OVERHEAD_BYTES)
+    }
+}
