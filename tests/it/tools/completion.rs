@@ -176,7 +176,7 @@ async fn every_argument_has_its_completion() {
         .collect();
     assert!(
         undecided.is_empty(),
-        "say in crates/tools/commands/src/names/kinds.rs what these take: {undecided:#?}"
+        "say in crates/tools/commands/src/completion/kinds.rs what these take: {undecided:#?}"
     );
 
     // Test one flag for each completion kind that needs no other arguments.

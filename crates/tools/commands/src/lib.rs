@@ -18,12 +18,12 @@
 mod browse;
 mod certificates;
 mod check;
+mod completion;
 mod copy;
 mod environment;
 mod generate;
 mod health;
 mod links;
-mod names;
 mod overview;
 mod profile;
 mod quickstart;
@@ -261,7 +261,7 @@ pub mod internal {
         line: &str,
         variables: &BTreeMap<String, String>,
     ) -> Vec<Vec<String>> {
-        crate::names::words_in_each_shell(line, variables)
+        crate::completion::words_in_each_shell(line, variables)
     }
 }
 
@@ -434,7 +434,7 @@ fn run_ottla(
         }
         // Shell completion calls this. Credential commands are disabled, because the Tab key must
         // not prompt for a passphrase or a fingerprint.
-        (None, "complete") => names::run(&mut session, &rest, &described),
+        (None, "complete") => completion::run(&mut session, &rest, &described),
         (None, "-V" | "--version" | "-version") => {
             ottla_cli::help::version_with_commit(&mut session, commit)
         }

@@ -1,5 +1,5 @@
-//! Shell completion scripts that delegate to `ottla complete` ([`crate::names`]). They hardcode no
-//! commands or flags, so an installed script keeps working after an upgrade.
+//! Shell completion scripts that delegate to `ottla complete` ([`crate::completion`]). They
+//! hardcode no commands or flags, so an installed script keeps working after an upgrade.
 //!
 //! The command line and the variables it references are passed in the environment, to hide
 //! passwords from other users. Invariant: scripts never expand the line or the completions.
