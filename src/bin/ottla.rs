@@ -1,17 +1,37 @@
 //! All programs in one: `ottla serve` is the broker, `ottla schema-registry`, `ottla connect` and
 //! `ottla ui` are services for it, and the other commands are tools.
+//!
+//! The other programs in this folder, such as `kafka-topics`, are launchers that run this one under
+//! their own name.
 
 #[path = "../schema_validation.rs"]
 mod schema_validation;
 
+use std::process::ExitCode;
+
 use ottla::broker::container;
 use ottla::connect::plugins;
-use ottla::tools::internal::read_topics_file;
-use ottla::tools::{self, OwnCommand};
+use ottla::tools::OwnCommand;
+use ottla::tools::internal::{dispatch, read_topics_file};
 use ottla_connect_start::{internal_topics, mirror_maker};
+use ottla_log::internal::StartCheck;
 use ottla_node::internal::{
     ColocatedService, check_start, child, serve_command, serve_main, service_command,
 };
+
+// See `ottla::executable!` for why this is not the system's allocator.
+#[global_allocator]
+static ALLOCATOR: ottla::Allocator = ottla::Allocator;
+
+fn main() -> ExitCode {
+    let args = std::env::args_os().collect();
+    dispatch(args, &SERVERS, Some(check_node_start), env!("OTTLA_COMMIT"))
+}
+
+/// Runs a node's startup checks for `ottla check --config`.
+fn check_node_start(file: &str, overrides: &[&str]) -> StartCheck {
+    check_start(file, overrides, schema_validation::open)
+}
 
 /// The services of `ottla serve --with`, in the order in which they start.
 const SERVICES: &[ColocatedService] = &[
@@ -31,6 +51,8 @@ const SERVICES: &[ColocatedService] = &[
     ottla_console::SERVICE,
 ];
 
+/// The commands of the broker and the services. The tools do not depend on those crates, so
+/// `dispatch` gets these commands from here.
 const SERVERS: [OwnCommand; 9] = [
     OwnCommand {
         command: || serve_command(SERVICES),
@@ -69,10 +91,3 @@ const SERVERS: [OwnCommand; 9] = [
         run: ottla_sql_cli::main,
     },
 ];
-
-ottla::executable!(tools::internal::ottla_with_node(
-    std::env::args_os().collect(),
-    &SERVERS,
-    |file, overrides| check_start(file, overrides, schema_validation::open),
-    env!("OTTLA_COMMIT")
-));

@@ -2,10 +2,15 @@
 
 use std::io::{self, Write};
 
-use ottla_cli::exit::Usage;
+use clap::Command;
+use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Tone, max_width, paint, wrap_words};
 use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
+use ottla_wire::internal::SharedSort;
+
+use crate::short::SHORT_COMMANDS;
+use crate::{OwnCommand, TOOLS};
 
 /// A help row: command, description, and the underlying Kafka tool, if any.
 type Row = (&'static str, &'static str, &'static str);
@@ -225,8 +230,51 @@ const PURPOSE_COLUMNS: usize = 37;
 /// A help section: its title and (command, description) rows.
 type Group<'a> = (&'a str, Vec<(&'a str, String)>);
 
+/// Prints the common commands, or all of them.
+pub(super) fn run(
+    session: &mut Session,
+    others: &[OwnCommand],
+    shows_all: bool,
+) -> anyhow::Result<Exit> {
+    let commands = all_commands(others);
+    if shows_all {
+        print_all(session, &commands)?;
+    } else {
+        print_common(session, &commands)?;
+    }
+
+    Ok(Exit::SUCCESS)
+}
+
+/// Returns the name and purpose of every command, sorted.
+pub(super) fn all_commands(others: &[OwnCommand]) -> Vec<(String, String)> {
+    let about = |command: &Command| {
+        command
+            .get_about()
+            .map(ToString::to_string)
+            .unwrap_or_default()
+    };
+
+    let tools = TOOLS
+        .iter()
+        .map(|tool| (tool.noun().to_owned(), about(&(tool.command)())));
+    let others = others
+        .iter()
+        .map(|other| (other.command)())
+        .map(|command| (command.get_name().to_owned(), about(&command)));
+    // Skip short commands with verbs, which are already listed under their tool's name.
+    let shorts = SHORT_COMMANDS
+        .iter()
+        .filter(|short| short.verbs.is_empty())
+        .map(|short| (short.name(), short.about.to_owned()));
+
+    let mut commands: Vec<(String, String)> = tools.chain(others).chain(shorts).collect();
+    commands.shared_sort();
+    commands
+}
+
 /// Prints the most used commands. `commands` lists all (name, description) pairs.
-pub(super) fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let row = |&(name, about, tool): &(&'static str, &str, &str)| {
         let about = if tool.is_empty() {
             about.to_owned()
@@ -250,7 +298,7 @@ pub(super) fn print_common(session: &mut Session, commands: &[(String, String)])
     )
 }
 
-pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
+fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let rows = || {
         commands
             .iter()

@@ -123,7 +123,7 @@ fn complete_line<'a>(
             return names(typed, verbs(&Invocation::read(session, own, rest)?));
         }
         (None, _) if words.is_empty() || words == ["help"] => {
-            let commands = crate::commands(own)
+            let commands = crate::overview::all_commands(own)
                 .into_iter()
                 .map(|(name, about)| Candidate::new(name).described(&about));
             return names(

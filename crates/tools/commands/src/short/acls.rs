@@ -73,14 +73,11 @@ pub(super) const LIST: ShortCommand = ShortCommand {
         "alice topic orders",
         "--list --principal User:alice --topic orders",
     )],
-    translate: |sentence| {
-        if sentence
-            .peek()
-            .is_some_and(|word| resource_type(word).is_none())
-        {
-            principal(sentence, "principal")?;
+    translate: |args| {
+        if has_operand_before_resources(args) {
+            principal(args, "principal")?;
         }
-        resources(sentence)
+        resources(args)
     },
 };
 
@@ -115,7 +112,7 @@ pub(super) const ALLOW: ShortCommand = ShortCommand {
              --resource-pattern-type prefixed",
         ),
     ],
-    translate: |sentence| translate_rule(sentence, "allow"),
+    translate: |args| translate_rule(args, "allow"),
     ..LIST
 };
 
@@ -133,7 +130,7 @@ pub(super) const DENY: ShortCommand = ShortCommand {
         "bob write topic orders",
         "--add --deny-principal User:bob --operation Write --topic orders",
     )],
-    translate: |sentence| translate_rule(sentence, "deny"),
+    translate: |args| translate_rule(args, "deny"),
     ..ALLOW
 };
 
@@ -167,13 +164,13 @@ pub(super) const REMOVE: ShortCommand = ShortCommand {
             "--remove --deny-principal User:bob --operation Write --topic orders --yes",
         ),
     ],
-    translate: |sentence| {
-        let side = if sentence.take("deny").is_empty() {
+    translate: |args| {
+        let side = if args.take("deny").is_empty() {
             "allow"
         } else {
             "deny"
         };
-        translate_rule(sentence, side)
+        translate_rule(args, side)
     },
     ..ALLOW
 };
@@ -192,38 +189,38 @@ fn host() -> Arg {
 }
 
 /// Translates `USER OPERATIONS RESOURCE...`. `side` is `allow` or `deny`.
-fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
+fn translate_rule(args: &mut ShortArgs, side: &str) -> Result<(), Usage> {
     let principals = format!("{side}-principal");
-    if !sentence.has(&principals) {
-        principal(sentence, &principals)?;
+    if !args.has(&principals) {
+        principal(args, &principals)?;
     }
-    if sentence
-        .peek()
-        .is_some_and(|word| resource_type(word).is_none())
-    {
-        for operation in sentence.operand("OPERATIONS")?.split(',') {
-            match ROLES
+
+    if has_operand_before_resources(args) {
+        for operation in args.operand("OPERATIONS")?.split(',') {
+            let role = ROLES
                 .iter()
-                .find(|(word, flag)| operation == *word || operation == *flag)
-            {
+                .find(|(word, flag)| operation == *word || operation == *flag);
+            match role {
                 Some(_) if side == "deny" => {
                     return Err(Usage(format!(
                         "'{operation}' can only be allowed; deny an operation, such as write or \
                          read"
                     )));
                 }
-                Some((_, flag)) => sentence.set(flag),
-                None => sentence.add("operation", operation.replace('-', "")),
+                Some((_, flag)) => args.set(flag),
+                None => args.add("operation", operation.replace('-', "")),
             }
         }
     }
+
     // Without an operation, `kafka-acls` would default to all.
-    if !sentence.has_any(&["operation", "producer", "consumer"]) {
+    if !args.has_any(&["operation", "producer", "consumer"]) {
         return Err(Usage::new(
             "OPERATIONS is missing after the user, such as read, write or all",
         ));
     }
-    for host in sentence.take("host") {
+
+    for host in args.take("host") {
         // Brokers compare hosts as strings, so a host name or `::1` would match no client.
         let text = match host.parse() {
             Ok(address) => host_text(address),
@@ -234,19 +231,25 @@ fn translate_rule(sentence: &mut ShortArgs, side: &str) -> Result<(), Usage> {
                 )));
             }
         };
-        sentence.add(&format!("{side}-host"), text);
+        args.add(&format!("{side}-host"), text);
     }
-    resources(sentence)?;
-    check_effect(sentence)?;
-    sentence.require(&RESOURCE_TYPES, "RESOURCE, such as 'topic orders',")
+
+    resources(args)?;
+    check_effect(args)?;
+    args.require(&RESOURCE_TYPES, "RESOURCE, such as 'topic orders',")
+}
+
+fn has_operand_before_resources(args: &ShortArgs) -> bool {
+    args.peek()
+        .is_some_and(|word| resource_type(word).is_none())
 }
 
 /// Returns an error if the rule would have no effect on one of its resources.
-fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
+fn check_effect(args: &ShortArgs) -> Result<(), Usage> {
     // The registry authorizes a subject such as `common/money.proto` as a topic of that name.
     let is_valid =
         |name: &str| name == "*" || topic_name::validate(&name.replace('/', "_")).is_ok();
-    if let Some(name) = sentence
+    if let Some(name) = args
         .values("topic")
         .into_iter()
         .find(|name| !is_valid(name))
@@ -256,19 +259,19 @@ fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
              prefix with --prefixed"
         )));
     }
+
     let is_left_out = |type_: &str| match type_ {
         "topic" | "transactional-id" => false,
-        "group" => !sentence.has("consumer"),
-        "cluster" => !sentence.has("idempotent"),
+        "group" => !args.has("consumer"),
+        "cluster" => !args.has("idempotent"),
         _ => true,
     };
-    let role = ROLES.into_iter().find(|(_, flag)| sentence.has(flag));
-    match (
-        role,
-        RESOURCE_TYPES
-            .into_iter()
-            .find(|type_| sentence.has(type_) && is_left_out(type_)),
-    ) {
+    let role = ROLES.into_iter().find(|(_, flag)| args.has(flag));
+    let left_out = RESOURCE_TYPES
+        .into_iter()
+        .find(|type_| args.has(type_) && is_left_out(type_));
+
+    match (role, left_out) {
         (Some((role, _)), Some(type_)) => Err(Usage(format!(
             "'{role}' does not apply to a {type_}; use a separate command for it"
         ))),
@@ -276,8 +279,8 @@ fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
     }
 }
 
-fn principal(sentence: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
-    let user = sentence.operand("USER")?;
+fn principal(args: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
+    let user = args.operand("USER")?;
     // A certificate's distinguished name may contain commas, as in `CN=alice,O=shop`.
     let name = user.strip_prefix("User:").unwrap_or(&user);
     if name != "*" && name.contains([',', '*']) && !name.contains('=') {
@@ -286,14 +289,13 @@ fn principal(sentence: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
              for all"
         )));
     }
-    sentence.add(
-        flag,
-        if user.contains(':') {
-            user
-        } else {
-            format!("User:{user}")
-        },
-    );
+
+    let principal = if user.contains(':') {
+        user
+    } else {
+        format!("User:{user}")
+    };
+    args.add(flag, principal);
     Ok(())
 }
 
@@ -303,29 +305,27 @@ pub(crate) fn resource_type(word: &str) -> Option<&'static str> {
         .find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
 }
 
-fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    while sentence.peek().is_some() {
-        let word = sentence.operand("RESOURCE")?;
+fn resources(args: &mut ShortArgs) -> Result<(), Usage> {
+    while args.peek().is_some() {
+        let word = args.operand("RESOURCE")?;
         let Some(type_) = resource_type(&word) else {
             let advice = match suggest::closest(&word, RESOURCE_TYPES) {
                 Some(near) => format!("did you mean '{near}'?"),
-                None => format!(
-                    "each name follows {}",
-                    join_names(
-                        RESOURCE_TYPES
-                            .into_iter()
-                            .filter(|type_| *type_ != "cluster"),
-                        "or"
-                    )
-                ),
+                None => {
+                    let named_types = RESOURCE_TYPES
+                        .into_iter()
+                        .filter(|type_| *type_ != "cluster");
+                    format!("each name follows {}", join_names(named_types, "or"))
+                }
             };
             return Err(Usage(format!("'{word}' is not a resource type; {advice}")));
         };
         if type_ == "cluster" {
-            sentence.set(type_);
+            args.set(type_);
             continue;
         }
-        let name = sentence.operand(&format!("the name after '{word}'"))?;
+
+        let name = args.operand(&format!("the name after '{word}'"))?;
         // A trailing `*` is not a wildcard in ACLs, so such a rule would match nothing.
         if let Some(beginning) = name
             .strip_suffix('*')
@@ -336,22 +336,23 @@ fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
                  --prefixed"
             )));
         }
-        sentence.add(type_, name);
+        args.add(type_, name);
     }
-    if !sentence.take("prefixed").is_empty() {
+
+    if !args.take("prefixed").is_empty() {
         // `kafka-acls` ignores the cluster resource with a prefixed pattern.
-        if sentence.has_any(&["cluster", "idempotent"]) {
+        if args.has_any(&["cluster", "idempotent"]) {
             return Err(Usage::new(
                 "--prefixed does not apply to the cluster; use a separate command for it",
             ));
         }
         if RESOURCE_TYPES
             .into_iter()
-            .any(|type_| sentence.values(type_).contains(&"*"))
+            .any(|type_| args.values(type_).contains(&"*"))
         {
             return Err(Usage::new("'*' means all names only without --prefixed"));
         }
-        sentence.add("resource-pattern-type", "prefixed");
+        args.add("resource-pattern-type", "prefixed");
     }
     Ok(())
 }

@@ -41,12 +41,12 @@ pub(super) const GET: ShortCommand = ShortCommand {
         ("topic orders --all", "--describe --topic orders --all"),
         ("user", "--describe --entity-type users"),
     ],
-    translate: |sentence| match entity_type(sentence)? {
-        Some((_, type_)) if sentence.peek().is_none() => {
-            sentence.add("entity-type", type_);
+    translate: |args| match entity_type(args)? {
+        Some((_, type_)) if args.peek().is_none() => {
+            args.add("entity-type", type_);
             Ok(())
         }
-        Some((flag, _)) => sentence.move_operands_to_flag(flag, "NAME"),
+        Some((flag, _)) => args.move_operands_to_flag(flag, "NAME"),
         None => Ok(()),
     },
 };
@@ -83,28 +83,31 @@ pub(super) const SET: ShortCommand = ShortCommand {
             "--alter --client-defaults --add-config producer_byte_rate=10m",
         ),
     ],
-    translate: |sentence| {
-        take_entity(sentence)?;
-        let pairs = sentence.operands("CONFIG=VALUE")?;
+    translate: |args| {
+        take_entity(args)?;
+        let pairs = args.operands("CONFIG=VALUE")?;
+
         // Fail here: `kafka-configs` would echo the argument, which may be part of a password.
-        if pairs.iter().any(|pair| !pair.contains('='))
-            && pairs
-                .iter()
-                .any(|pair| secret_text::secrets(pair).next().is_some())
-        {
+        let has_bare_word = pairs.iter().any(|pair| !pair.contains('='));
+        let has_secret = pairs
+            .iter()
+            .any(|pair| secret_text::secrets(pair).next().is_some());
+        if has_bare_word && has_secret {
             return Err(Usage::new(
                 "expected CONFIG=VALUE; quote values that contain spaces",
             ));
         }
+
         for pair in pairs {
             if let Some(config) = config_in_value(&pair) {
                 return Err(Usage(format!(
                     "separate configs with spaces; replace the comma before {config}"
                 )));
             }
-            sentence.add("add-config", bracket_list_value(pair));
+            args.add("add-config", bracket_list_value(pair));
         }
-        sentence.require(
+
+        args.require(
             &[
                 "add-config",
                 "add-config-file",
@@ -134,18 +137,18 @@ pub(super) const UNSET: ShortCommand = ShortCommand {
         "topic orders retention.ms",
         "--alter --topic orders --delete-config retention.ms",
     )],
-    translate: |sentence| {
-        take_entity(sentence)?;
-        sentence.move_operands_to_flag("delete-config", "CONFIG")?;
-        sentence.require(&["delete-config"], "CONFIG")
+    translate: |args| {
+        take_entity(args)?;
+        args.move_operands_to_flag("delete-config", "CONFIG")?;
+        args.require(&["delete-config"], "CONFIG")
     },
     ..SET
 };
 
 /// Consumes the entity type, and returns its name flag and `--entity-type` value. Returns `None` if
 /// no entity name is expected.
-fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'static str)>, Usage> {
-    let word = sentence.peek().unwrap_or_default();
+fn entity_type(args: &mut ShortArgs) -> Result<Option<(&'static str, &'static str)>, Usage> {
+    let word = args.peek().unwrap_or_default();
     // Flags that take a name come first, so `brokers` does not match `broker-defaults`.
     let Some((flag, type_)) = TYPE_FLAGS
         .into_iter()
@@ -154,8 +157,8 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
         let flags = TYPE_FLAGS.map(|(flag, _)| flag);
         let choices =
             "topic, broker, group, user or client, as in 'ottla configs get topic orders'";
-        return match (sentence.peek(), suggest::closest(word, flags)) {
-            _ if sentence.has_any(&flags) || sentence.has("entity-type") => Ok(None),
+        return match (args.peek(), suggest::closest(word, flags)) {
+            _ if args.has_any(&flags) || args.has("entity-type") => Ok(None),
             (None, _) => Err(Usage(format!("TYPE is missing: {choices}"))),
             (_, Some(near)) => Err(Usage(format!(
                 "unknown type '{word}'; did you mean '{near}'?"
@@ -166,19 +169,21 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
             ))),
         };
     };
-    sentence.operand("TYPE")?;
+
+    args.operand("TYPE")?;
     if flag.ends_with("-defaults") {
-        sentence.set(flag);
+        args.set(flag);
         return Ok(None);
     }
     Ok(Some((flag, type_)))
 }
 
-fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    let Some((flag, type_)) = entity_type(sentence)? else {
+fn take_entity(args: &mut ShortArgs) -> Result<(), Usage> {
+    let Some((flag, type_)) = entity_type(args)? else {
         return Ok(());
     };
-    let name = sentence.operand("NAME")?;
+    let name = args.operand("NAME")?;
+
     // Detect a missing user or client name, or the first config would be taken as the name.
     if let Some(config) = name
         .split('=')
@@ -189,7 +194,8 @@ fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
             "the name of the {flag} is missing before {config}"
         )));
     }
-    sentence.add(flag, name);
+
+    args.add(flag, name);
     Ok(())
 }
 
@@ -198,6 +204,7 @@ fn config_in_value(pair: &str) -> Option<&str> {
     let (_, value) = pair
         .split_once('=')
         .filter(|(_, value)| !value.starts_with('['))?;
+
     let mut names = value
         .split(',')
         .skip(1)

@@ -87,10 +87,10 @@ const SHORT_FLAGS: [(char, &str); 8] = [
 impl ShortCommand {
     /// Returns the words after `ottla`, such as `topics create`.
     pub(crate) fn name(&self) -> String {
-        self.verbs.first().map_or_else(
-            || self.nouns[0].to_owned(),
-            |verb| format!("{} {verb}", self.nouns[0]),
-        )
+        match self.verbs.first() {
+            Some(verb) => format!("{} {verb}", self.nouns[0]),
+            None => self.nouns[0].to_owned(),
+        }
     }
 
     /// Returns the command with its operands, such as `ottla topics create TOPIC...`.
@@ -107,13 +107,16 @@ impl ShortCommand {
         let Flags::Only(names) = self.flags else {
             return true;
         };
+
         let is_named = |name: &&str| arg.get_id() == *name || arg.get_help_heading() == Some(*name);
         names.iter().chain(&["Connection", "General"]).any(is_named)
     }
 
     /// Builds the clap command. Inapplicable flags are hidden, not removed, for better errors.
     pub(crate) fn command(&self) -> Command {
-        let (tool, own) = ((self.tool.command)(), (self.own_flags)());
+        let tool = (self.tool.command)();
+        let own_flags = (self.own_flags)();
+
         let operands = self.operands.iter().map(|operand| {
             let name = operand.usage.trim_matches(['[', ']', '.']);
             let arg = Arg::new(format!("{:?}", operand.names))
@@ -125,26 +128,29 @@ impl ShortCommand {
                 arg
             }
         });
-        let inherited = tool
+
+        let mut inherited: Vec<Arg> = tool
             .get_arguments()
-            .filter(|arg| own.iter().all(|own| own.get_id() != arg.get_id()));
-        let mut inherited: Vec<Arg> = inherited
+            .filter(|arg| own_flags.iter().all(|own| own.get_id() != arg.get_id()))
             .map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg)))
             .collect();
         // List the command-specific flags first in the help.
         inherited.shared_sort_by_key(|arg| {
             matches!(arg.get_help_heading(), Some("Connection" | "General"))
         });
-        let flags = own.iter().cloned().chain(inherited).map(|arg| {
-            let shared = SHORT_FLAGS
+
+        // Give each flag its one-letter form, and a help text that fits the short command.
+        let flags = own_flags.into_iter().chain(inherited).map(|arg| {
+            let defaults = SHORT_FLAGS
                 .iter()
                 .filter(|(letter, _)| self.letters.iter().all(|(taken, _)| taken != letter));
             let letter = self
                 .letters
                 .iter()
-                .chain(shared)
+                .chain(defaults)
                 .find(|(_, id)| arg.get_id() == *id)
                 .map(|(letter, _)| *letter);
+
             match arg.get_id().as_str() {
                 "bootstrap-server" => arg
                     .short(letter)
@@ -156,6 +162,7 @@ impl ShortCommand {
                 _ => strip_action_prefix(arg).short(letter),
             }
         });
+
         ottla_cli::args::command("", self.about)
             .name(format!("ottla {}", self.name()))
             .override_usage(format!("{} [OPTIONS]", self.usage()))
@@ -175,6 +182,7 @@ impl ShortCommand {
                 self.tool.name
             )
         };
+
         let has_pairs = self.examples.iter().any(|(_, long)| !long.is_empty());
         let heading = if has_pairs {
             "Examples, each followed by the equivalent Kafka command:"
@@ -195,13 +203,11 @@ pub(super) fn verbs_overview(shorts: &[&ShortCommand]) -> Command {
     let examples: String = shorts
         .iter()
         .filter_map(|short| {
-            Some(format!(
-                "\n  ottla {} {}",
-                short.name(),
-                short.examples.first()?.0
-            ))
+            let (example, _) = short.examples.first()?;
+            Some(format!("\n  ottla {} {example}", short.name()))
         })
         .collect();
+
     Command::new("verbs")
         .about(format!(
             "Manage {}. Run 'ottla {noun} COMMAND -h' for help on a command.",
@@ -223,26 +229,21 @@ fn strip_action_prefix(arg: Arg) -> Arg {
         "With --list",
         "With --reset-offsets",
     ];
+
     let shortened = |help: &StyledStr| {
         let text = help.to_string();
-        let Some((_, rest)) = text
-            .split_once(": ")
-            .filter(|_| ACTIONS.iter().any(|action| text.starts_with(action)))
-        else {
-            return text;
-        };
-        let mut letters = rest.chars();
-        letters
-            .next()
-            .map(|first| first.to_ascii_uppercase())
-            .into_iter()
-            .chain(letters)
-            .collect()
+        let names_action = ACTIONS.iter().any(|action| text.starts_with(action));
+        match text.split_once(": ") {
+            Some((_, rest)) if names_action => {
+                let mut letters = rest.chars();
+                let first = letters.next().map(|first| first.to_ascii_uppercase());
+                first.into_iter().chain(letters).collect()
+            }
+            _ => text,
+        }
     };
-    let (help, long_help) = (
-        arg.get_help().map(shortened).unwrap_or_default(),
-        arg.get_long_help().map(shortened),
-    );
-    arg.long_help(long_help.unwrap_or_else(|| help.clone()))
-        .help(help)
+
+    let help = arg.get_help().map(shortened).unwrap_or_default();
+    let long_help = arg.get_long_help().map_or_else(|| help.clone(), shortened);
+    arg.long_help(long_help).help(help)
 }

@@ -16,7 +16,7 @@ use crate::TOOLS;
 pub(super) enum CommandStyle {
     /// The command, and whether the first operand is its verb.
     Short(&'static ShortCommand, bool),
-    Kafkas(&'static Tool),
+    Kafka(&'static Tool),
 }
 
 /// Classifies the arguments after a noun as short or Kafka-style. `shorts` are the noun's commands.
@@ -28,93 +28,102 @@ pub(super) fn classify(
     let Some(tool) = TOOLS.iter().find(|tool| tool.noun() == shorts[0].nouns[0]) else {
         return Ok(CommandStyle::Short(shorts[0], false));
     };
+
     let command = (tool.command)();
-    let as_kafkas = Options::parse(command.clone(), words, compat).ok();
+    let kafka_options = Options::parse(command.clone(), words, compat).ok();
     let has = |flag: &str| {
-        as_kafkas
+        kafka_options
             .as_ref()
             .is_some_and(|options| !options.occurrences(&[flag]).is_empty())
     };
-    let given = || {
-        command
-            .get_arguments()
-            .filter(|arg| arg.get_long().is_some_and(has))
-            .map(Arg::get_help_heading)
-    };
-    let has_action = given().any(|heading| heading == Some("Actions"));
-    // The other actions need a flag that selects their target.
-    let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
-    let has_subject =
-        given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
+
+    // A flag's help heading tells whether it is an action, or selects what the action applies to.
+    let headings: Vec<Option<&str>> = command
+        .get_arguments()
+        .filter(|arg| arg.get_long().is_some_and(has))
+        .map(Arg::get_help_heading)
+        .collect();
+    let has_action = headings.contains(&Some("Actions"));
+    let has_target = headings
+        .iter()
+        .any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
+    let needs_no_target = has("list") || (has("describe") && tool.noun() == "topics");
+
     // The Kafka tool parses `-v` as `--version`, but a short command may redefine it.
-    let is_typed = |short: &ShortCommand| {
-        words
-            .iter()
-            .any(|word| short.verbs.contains(&word.as_str()))
-    };
     let defines_v = |short: &ShortCommand| short.letters.iter().any(|(letter, _)| *letter == 'v');
     let is_verbose = words.iter().any(|word| word == "-v")
         && shorts
             .iter()
-            .any(|&short| is_typed(short) && defines_v(short));
-    if (has("version") && !is_verbose) || (has_action && (works_alone || has_subject)) {
-        return Ok(CommandStyle::Kafkas(tool));
+            .any(|short| is_mentioned(short, words) && defines_v(short));
+    if (has("version") && !is_verbose) || (has_action && (needs_no_target || has_target)) {
+        return Ok(CommandStyle::Kafka(tool));
     }
+
     // Flags may precede the verb, and only the verb's definition says which take a value.
-    let mut first_operand = words.first().filter(|word| !word.starts_with('-')).cloned();
-    let mut mistaken = None;
-    for &short in shorts.iter().filter(|short| is_typed(short)) {
-        match Options::parse(short.command(), words, false)
-            .map(|options| options.stray().first().cloned())
-        {
-            Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => {
-                return Ok(CommandStyle::Short(short, true));
+    let leading_operand = words.first().filter(|word| !word.starts_with('-'));
+    let mut unparsable = None;
+    for &short in shorts.iter().filter(|short| is_mentioned(short, words)) {
+        let is_verb = |word: &String| short.verbs.contains(&word.as_str());
+        match first_operand(short, words) {
+            Ok(Some(word)) if is_verb(&word) => return Ok(CommandStyle::Short(short, true)),
+            Err(_) if leading_operand.is_none_or(is_verb) => {
+                unparsable = unparsable.or(Some(short))
             }
-            Ok(_) => {}
-            // Defer the error to the short command's own parser.
-            Err(_)
-                if first_operand
-                    .as_ref()
-                    .is_none_or(|verb| short.verbs.contains(&verb.as_str())) =>
-            {
-                mistaken = mistaken.or(Some(short))
-            }
-            Err(_) => {}
+            _ => {}
         }
     }
+
+    // `has_action` misses the action of a line that the Kafka tool cannot parse.
     let is_action = |flag: &str| shorts.iter().any(|short| short.action == Some(flag));
-    let has_action = has_action
-        || words
-            .iter()
-            .filter_map(|word| word.strip_prefix("--"))
-            .any(is_action);
-    if let Some(short) = mistaken.filter(|_| !has_action || first_operand.is_some()) {
+    let mut long_flags = words.iter().filter_map(|word| word.strip_prefix("--"));
+    let mentions_action = has_action || long_flags.any(is_action);
+
+    // Leave the error to the short command's own parser.
+    if let Some(short) = unparsable
+        && (!mentions_action || leading_operand.is_some())
+    {
         return Ok(CommandStyle::Short(short, true));
     }
-    if compat || has_action || has("help") {
-        return Ok(CommandStyle::Kafkas(tool));
+    if compat || mentions_action || has("help") {
+        return Ok(CommandStyle::Kafka(tool));
     }
+
+    // Without a verb the line is the noun's default command, which an operand cannot follow.
     let default = shorts[0];
-    if first_operand.is_none() {
-        first_operand = Options::parse(default.command(), words, false)
-            .ok()
-            .and_then(|options| options.stray().first().cloned());
+    let operand = leading_operand
+        .cloned()
+        .or_else(|| first_operand(default, words).ok().flatten());
+    match operand {
+        Some(word) => Err(unknown_verb_error(shorts, &word)),
+        None => Ok(CommandStyle::Short(default, false)),
     }
-    let Some(word) = first_operand else {
-        return Ok(CommandStyle::Short(default, false));
+}
+
+/// Returns whether any of the words is one of the command's verbs.
+fn is_mentioned(short: &ShortCommand, words: &[String]) -> bool {
+    words
+        .iter()
+        .any(|word| short.verbs.contains(&word.as_str()))
+}
+
+/// Parses the words as this command, and returns the first one that belongs to no flag.
+fn first_operand(short: &ShortCommand, words: &[String]) -> Result<Option<String>, Usage> {
+    let options = Options::parse(short.command(), words, false)?;
+    Ok(options.stray().first().cloned())
+}
+
+fn unknown_verb_error(shorts: &[&ShortCommand], word: &str) -> Usage {
+    let word = ottla_cli::secret_text::redact(word);
+    let verbs = shorts.iter().flat_map(|short| short.verbs).copied();
+
+    // Users of rpk write `topic consume`.
+    let advice = if word == "produce" || word == "consume" {
+        format!("use 'ottla {word} TOPIC'")
+    } else if let Some(near) = suggest::closest(&word, verbs) {
+        format!("did you mean '{near}'?")
+    } else {
+        let choices = join_names(shorts.iter().map(|short| short.verbs[0]), "or");
+        format!("choose {choices}")
     };
-    let word = ottla_cli::secret_text::redact(&word);
-    Err(Usage(
-        match suggest::closest(&word, shorts.iter().flat_map(|short| short.verbs).copied()) {
-            // Users of rpk write `topic consume`.
-            _ if word == "produce" || word == "consume" => {
-                format!("unknown command '{word}'; use 'ottla {word} TOPIC'")
-            }
-            Some(near) => format!("unknown command '{word}'; did you mean '{near}'?"),
-            None => format!(
-                "unknown command '{word}'; choose {}",
-                join_names(shorts.iter().map(|short| short.verbs[0]), "or")
-            ),
-        },
-    ))
+    Usage(format!("unknown command '{word}'; {advice}"))
 }

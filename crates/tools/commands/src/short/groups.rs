@@ -55,9 +55,9 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
         ("readers", "--describe --group readers"),
         ("readers --state", "--describe --group readers --state"),
     ],
-    translate: |sentence| {
-        take_groups(sentence)?;
-        sentence.require(&["group", "all-groups"], "GROUP")
+    translate: |args| {
+        take_groups(args)?;
+        args.require(&["group", "all-groups"], "GROUP")
     },
     ..LIST
 };
@@ -80,10 +80,10 @@ pub(super) const RESET: ShortCommand = ShortCommand {
             "--reset-offsets --group readers --topic orders --to-datetime -2h --execute",
         ),
     ],
-    translate: |sentence| {
-        take_one_group(sentence)?;
-        if !sentence.has_any(&["topic", "all-topics", "from-file"]) {
-            sentence.set("all-topics");
+    translate: |args| {
+        take_one_group(args)?;
+        if !args.has_any(&["topic", "all-topics", "from-file"]) {
+            args.set("all-topics");
         }
         Ok(())
     },
@@ -98,9 +98,9 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
     flags: Flags::Only(&["group", "all-groups", "dry-run"]),
     letters: &[],
     examples: &[("readers --dry-run", "--delete --group readers --dry-run")],
-    translate: |sentence| {
-        sentence.move_operands_to_flag("group", "GROUP")?;
-        sentence.require(&["group", "all-groups"], "GROUP")
+    translate: |args| {
+        args.move_operands_to_flag("group", "GROUP")?;
+        args.require(&["group", "all-groups"], "GROUP")
     },
     ..RESET
 };
@@ -118,9 +118,9 @@ pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
         "readers -t orders --dry-run",
         "--delete-offsets --group readers --topic orders --dry-run",
     )],
-    translate: |sentence| {
-        take_one_group(sentence)?;
-        sentence.require(&["topic"], "-t TOPIC")
+    translate: |args| {
+        take_one_group(args)?;
+        args.require(&["topic"], "-t TOPIC")
     },
     ..RESET
 };
@@ -155,10 +155,10 @@ pub(super) const LAG: ShortCommand = ShortCommand {
         ),
         ("--watch", "--describe --all-groups --watch"),
     ],
-    translate: |sentence| {
-        take_groups(sentence)?;
-        if !sentence.has("group") {
-            sentence.set("all-groups");
+    translate: |args| {
+        take_groups(args)?;
+        if !args.has("group") {
+            args.set("all-groups");
         }
         Ok(())
     },
@@ -166,23 +166,25 @@ pub(super) const LAG: ShortCommand = ShortCommand {
 };
 
 /// Consumes the group operands. A non-numeric value of `--watch` is also a group.
-fn take_groups(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    for value in sentence.take("watch") {
+fn take_groups(args: &mut ShortArgs) -> Result<(), Usage> {
+    for value in args.take("watch") {
         if value.is_empty() || value.trim_end_matches('s').parse::<f64>().is_ok() {
-            sentence.add("watch", value);
+            args.add("watch", value);
         } else {
-            sentence.set("watch");
-            sentence.add("group", value);
+            args.set("watch");
+            args.add("group", value);
         }
     }
-    sentence.move_operands_to_flag("group", "GROUP")
+
+    args.move_operands_to_flag("group", "GROUP")
 }
 
 /// Consumes one group. A second operand is likely an unquoted value: `--to-datetime -1d 12h`.
-fn take_one_group(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    if !sentence.has_any(&["group", "all-groups"]) {
-        let group = sentence.operand("GROUP")?;
-        sentence.add("group", group);
+fn take_one_group(args: &mut ShortArgs) -> Result<(), Usage> {
+    if !args.has_any(&["group", "all-groups"]) {
+        let group = args.operand("GROUP")?;
+        args.add("group", group);
     }
-    sentence.end("name one group, each topic with -t, and a value with blanks in quotes")
+
+    args.end("name one group, each topic with -t, and a value with blanks in quotes")
 }

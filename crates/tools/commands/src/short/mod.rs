@@ -3,7 +3,10 @@
 //! Each entry of [`SHORT_COMMANDS`] translates its operands into flags and runs a Kafka tool.
 //!
 //! Invariant: nothing here talks to a cluster. Tools behave differently for short commands only
-//! where they check `Options::is_short`. Invariant: an operand is a name and never a pattern.
+//! where they check `Options::is_short`.
+//!
+//! Invariant: an operand is a name and never a pattern.
+//!
 //! Invariant: `KAFKA_CLI_COMPAT` does not apply, because Kafka has no such commands.
 
 mod acls;
@@ -21,7 +24,9 @@ mod wording;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 
+use clap::Arg;
 use ottla_cli::args::{self, Options};
 use ottla_cli::examples;
 use ottla_cli::exit::{Exit, Usage};
@@ -29,7 +34,7 @@ use ottla_cli::help::{help, version};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 
-use crate::tool;
+use crate::tool::{self, USAGE_EXIT};
 use form::CommandStyle;
 use short_args::ShortArgs;
 
@@ -41,28 +46,35 @@ pub(crate) use table::{SHORT_COMMANDS, find_by_noun};
 pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
     let shorts = find_by_noun(noun);
     let first = *shorts.first()?;
-    let mut session = Session::from_process(format!("ottla {}", first.nouns[0]), Exit(2));
+
+    let mut session = Session::from_process(format!("ottla {}", first.nouns[0]), USAGE_EXIT);
     session.log_to_stderr();
-    let result = args::args_to_utf8(words.to_vec())
-        .map_err(Into::into)
-        .and_then(|text| {
-            session.redact_secrets_in(&text);
-            match form::classify(&shorts, &text, session.compat())? {
-                CommandStyle::Short(short, has_verb) => {
-                    run_short(&mut session, short, has_verb, &text)
-                }
-                CommandStyle::Kafkas(_) if text == ["-h"] && !session.compat() => {
-                    help(&mut session, definition::verbs_overview(&shorts), &text)
-                }
-                CommandStyle::Kafkas(namesake) => tool::parse_and_run(
-                    namesake,
-                    &mut session,
-                    words.to_vec(),
-                    print_short_commands,
-                ),
-            }
-        });
+
+    let result = run_in_either_style(&mut session, &shorts, words);
     Some(session.conclude(result))
+}
+
+/// Runs one of `shorts`, or the Kafka tool of the same name if the arguments are in its style.
+fn run_in_either_style(
+    session: &mut Session,
+    shorts: &[&'static ShortCommand],
+    args: &[OsString],
+) -> anyhow::Result<Exit> {
+    let words = args::args_to_utf8(args.to_vec())?;
+    session.redact_secrets_in(&words);
+
+    match form::classify(shorts, &words, session.compat())? {
+        CommandStyle::Short(short, has_verb) => run_short(session, short, has_verb, &words),
+        CommandStyle::Kafka(_) if words == ["-h"] && !session.compat() => {
+            help(session, definition::verbs_overview(shorts), &words)
+        }
+        CommandStyle::Kafka(tool) => {
+            match tool::prepare(tool, session, args.to_vec(), print_short_commands)? {
+                ControlFlow::Continue(options) => (tool.run)(session, &options),
+                ControlFlow::Break(exit) => Ok(exit),
+            }
+        }
+    }
 }
 
 /// Returns whether `ottla NOUN VERB` is a short command.
@@ -80,52 +92,60 @@ fn run_short(
     words: &[String],
 ) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
-    session.reword(
-        has_verb.then(|| format!("ottla {}", short.name())),
-        wording::MESSAGE_REPLACEMENTS,
-    );
+    let program = has_verb.then(|| format!("ottla {}", short.name()));
+    session.reword(program, wording::MESSAGE_REPLACEMENTS);
+
     let command = short.command();
     let typed = Options::parse(command.clone(), words, false)?;
     session.choose(&typed);
+
     if typed.has("help") {
         return help(session, command, words);
     }
     if typed.has("version") {
         return version(session);
     }
+
     let options = translate(short, &typed, has_verb)?;
-    tool::run(short.tool, session, &options)
+    tool::set_up_session(session, &options)?;
+    (short.tool.run)(session, &options)
 }
 
+/// Translates the options that the user typed into those of the underlying tool.
 fn translate(short: &ShortCommand, typed: &Options, has_verb: bool) -> Result<Options, Usage> {
-    let (command, own) = ((short.tool.command)(), (short.own_flags)());
-    let is_own = |arg: &clap::Arg| own.iter().any(|own| own.get_id() == arg.get_id());
-    let fits = |arg: &clap::Arg| {
-        short.takes(arg) || is_own(arg) || short.action == Some(arg.get_id().as_str())
+    let command = (short.tool.command)();
+    let own_flags = (short.own_flags)();
+
+    let applies = |arg: &Arg| {
+        let is_own = own_flags.iter().any(|own| own.get_id() == arg.get_id());
+        short.takes(arg) || is_own || short.action == Some(arg.get_id().as_str())
     };
-    if let Some(arg) = command
+    let misplaced = command
         .get_arguments()
-        .find(|arg| !fits(arg) && typed.has(arg.get_id().as_str()))
-    {
-        let other = find_by_noun(short.nouns[0])
+        .find(|arg| !applies(arg) && typed.has(arg.get_id().as_str()));
+    if let Some(arg) = misplaced {
+        let hint = find_by_noun(short.nouns[0])
             .into_iter()
-            .find(|other| other.tool.name == short.tool.name && other.takes(arg));
-        let hint = other
+            .find(|other| other.tool.name == short.tool.name && other.takes(arg))
             .map(|other| format!("; it is an option of 'ottla {}'", other.name()))
             .unwrap_or_default();
+
+        let flag = arg.get_long().unwrap_or_default();
         let verb = short.verbs.first().unwrap_or(&short.nouns[0]);
         return Err(Usage(format!(
-            "--{} cannot be used with '{verb}'{hint}",
-            arg.get_long().unwrap_or_default()
+            "--{flag} cannot be used with '{verb}'{hint}"
         )));
     }
-    let mut sentence = ShortArgs::new(&typed.stray()[usize::from(has_verb)..], typed.given());
-    (short.translate)(&mut sentence)?;
+
+    let operands = &typed.stray()[usize::from(has_verb)..];
+    let mut args = ShortArgs::new(operands, typed.given());
+    (short.translate)(&mut args)?;
     if let Some(action) = short.action {
-        sentence.set(action);
+        args.set(action);
     }
+
     // Pass the short command's untranslated flags through to the tool.
-    let unknown: Vec<clap::Arg> = own
+    let extra_flags: Vec<Arg> = own_flags
         .into_iter()
         .filter(|own| {
             command
@@ -133,9 +153,10 @@ fn translate(short: &ShortCommand, typed: &Options, has_verb: bool) -> Result<Op
                 .all(|arg| arg.get_id() != own.get_id())
         })
         .collect();
-    typed.to_tool_options(command.args(unknown), sentence.into_words()?)
+    typed.to_tool_options(command.args(extra_flags), args.into_words()?)
 }
 
+/// Lists a tool's short forms at the end of its help.
 pub(crate) fn print_short_commands(session: &mut Session, tool: &Tool) -> io::Result<()> {
     let shorts = SHORT_COMMANDS
         .iter()
@@ -146,10 +167,9 @@ pub(crate) fn print_short_commands(session: &mut Session, tool: &Tool) -> io::Re
     if rows.is_empty() {
         return Ok(());
     }
+
     let heading = "Short forms, each with its own --help. They default to localhost:9092:";
-    writeln!(
-        session.out,
-        "\n{}",
-        examples::wrap_examples(&format!("{heading}{rows}"), session.width().unwrap_or(80))
-    )
+    let width = session.width().unwrap_or(80);
+    let text = examples::wrap_examples(&format!("{heading}{rows}"), width);
+    writeln!(session.out, "\n{text}")
 }

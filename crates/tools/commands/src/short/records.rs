@@ -47,37 +47,38 @@ pub(super) const PRODUCE: ShortCommand = ShortCommand {
     translate: produce,
 };
 
-fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn produce(args: &mut ShortArgs) -> Result<(), Usage> {
     // JSON records and templates may name their own topics.
-    let names_topics = sentence.values("input").last() == Some(&"json")
-        || sentence.values("format").iter().any(|it| it.contains("%t"));
-    if !sentence.has("topic") && (sentence.peek().is_some() || !names_topics) {
-        let topic = sentence.operand("TOPIC")?;
-        sentence.add("topic", topic);
+    let names_topics = args.values("input").last() == Some(&"json")
+        || args.values("format").iter().any(|it| it.contains("%t"));
+    if !args.has("topic") && (args.peek().is_some() || !names_topics) {
+        let topic = args.operand("TOPIC")?;
+        args.add("topic", topic);
     }
+
     // The shell expands `--file *.json` to one flag and further operands.
-    if sentence.values("file").len() == 1 {
-        sentence.move_operands_to_flag("file", "FILE")?;
+    if args.values("file").len() == 1 {
+        args.move_operands_to_flag("file", "FILE")?;
     }
-    if sentence.peek().is_some() {
+    if args.peek().is_some() {
         return Err(Usage::new(
             "expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla \
              produce TOPIC",
         ));
     }
+
     // Also accept NAME=VALUE headers, as kcat and rpk do.
-    for header in sentence.take("header") {
+    for header in args.take("header") {
         let has_equals = header.matches([':', '=']).next() == Some("=");
-        sentence.add(
-            "header",
-            if has_equals {
-                header.replacen('=', ":", 1)
-            } else {
-                header
-            },
-        );
+        let header = if has_equals {
+            header.replacen('=', ":", 1)
+        } else {
+            header
+        };
+        args.add("header", header);
     }
-    sentence.check_topics(None)
+
+    args.check_topics(None)
 }
 
 pub(super) const CONSUME: ShortCommand = ShortCommand {
@@ -135,80 +136,80 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
     translate: consume,
 };
 
-fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    sentence.move_operands_to_flag("topic", "TOPIC")?;
-    sentence.require(&["topic", "include"], "TOPIC")?;
+fn consume(args: &mut ShortArgs) -> Result<(), Usage> {
+    args.move_operands_to_flag("topic", "TOPIC")?;
+    args.require(&["topic", "include"], "TOPIC")?;
+
     // Detect `-f TEMPLATE`, which is the format flag in kcat and rpk.
-    if sentence.has("follow")
-        && sentence
-            .values("topic")
-            .iter()
-            .any(|topic| topic.contains('%'))
-    {
+    let has_template = args.values("topic").iter().any(|topic| topic.contains('%'));
+    if args.has("follow") && has_template {
         return Err(Usage::new(
             "-f means --follow here; write a template after --format",
         ));
     }
-    sentence.check_topics(Some("ottla consume --include"))?;
-    // Reject negative counts: the tool would consume, and a group commit, without limit.
-    if sentence
-        .values("max-messages")
-        .iter()
-        .any(|count| count.starts_with('-'))
-    {
+    args.check_topics(Some("ottla consume --include"))?;
+
+    // With a negative count the tool would consume without limit, and a group would commit it all.
+    let counts = args.values("max-messages");
+    if counts.iter().any(|count| count.starts_with('-')) {
         return Err(Usage::new(
             "-n cannot be negative; for the last records use --tail N",
         ));
     }
-    let follows = !sentence.take("follow").is_empty();
-    if follows && sentence.has("exit-at-end") {
+
+    let follows = !args.take("follow").is_empty();
+    if follows && args.has("exit-at-end") {
         return Err(Usage::new(
             "--follow and --exit-at-end cannot be used together",
         ));
     }
-    if follows && sentence.has("latest") {
+    if follows && args.has("latest") {
         return Err(Usage::new(
             "--latest prints the current value of each key and exits; to wait for new records, use \
              -o end --follow",
         ));
     }
-    if follows && sentence.has("remote") {
+    if follows && args.has("remote") {
         return Err(Usage::new(
             "--follow needs a broker; --remote reads what the bucket has now",
         ));
     }
+
     // `--to` already sets an end, which may be in the future.
-    if !follows && !sentence.has("to") {
-        sentence.set("exit-at-end");
+    if !follows && !args.has("to") {
+        args.set("exit-at-end");
     }
-    translate_start_offset(sentence)
+    translate_start_offset(args)
 }
 
 /// Translates the start position. It defaults to the first record unless a flag or property sets
 /// it.
-fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
+fn translate_start_offset(args: &mut ShortArgs) -> Result<(), Usage> {
     // Reuse the alias that the user typed, because the tool rejects mixing the two.
-    let properties = if sentence.has("consumer-property") {
+    let properties = if args.has("consumer-property") {
         "consumer-property"
     } else {
         "command-property"
     };
-    let has_reset = sentence
+    let has_reset = args
         .values(properties)
         .iter()
         .any(|property| property.starts_with("auto.offset.reset="));
-    let other = ["from-beginning", "from", "tail"]
+
+    let start_flag = ["from-beginning", "from", "tail"]
         .into_iter()
-        .find(|other| sentence.has(other));
-    let mut offsets = sentence.take("offset");
+        .find(|flag| args.has(flag));
+    let mut offsets = args.take("offset");
     if offsets.len() > 1 {
         return Err(Usage::new("--offset takes one value"));
     }
+
     // A range such as `..200` does not say where to start.
     if let Some(range) = offsets.pop_if(|offset| offset.starts_with("..")) {
-        sentence.add("offset", range);
+        args.add("offset", range);
     }
-    let offset = match (offsets.pop(), other) {
+
+    let offset = match (offsets.pop(), start_flag) {
         (Some(_), Some(other)) => {
             return Err(Usage(format!(
                 "--offset and --{other} cannot be used together"
@@ -219,20 +220,21 @@ fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
         (None, _) if has_reset => return Ok(()),
         (None, _) => "start".to_owned(),
     };
+
     // Override any setting in the config file, which may be meant for an application.
     match offset.to_ascii_lowercase().as_str() {
         "start" | "beginning" | "earliest" | "oldest" => {
-            sentence.set("from-beginning");
-            sentence.add(properties, "auto.offset.reset=earliest");
+            args.set("from-beginning");
+            args.add(properties, "auto.offset.reset=earliest");
         }
-        "end" | "latest" | "newest" => sentence.add(properties, "auto.offset.reset=latest"),
+        "end" | "latest" | "newest" => args.add(properties, "auto.offset.reset=latest"),
         "json" => return Err(Usage::new("-o means --offset here; use --output json")),
-        _ if offset.contains("..") => sentence.add("offset", offset),
+        _ if offset.contains("..") => args.add("offset", offset),
         _ => match offset.parse::<i64>() {
-            Ok(back @ ..0) => sentence.add("tail", back.unsigned_abs().to_string()),
+            Ok(back @ ..0) => args.add("tail", back.unsigned_abs().to_string()),
             // Without `--partition`, use a range, which applies to all partitions.
-            Ok(first) if !sentence.has("partition") => sentence.add("offset", format!("{first}..")),
-            Ok(first) => sentence.add("offset", first.to_string()),
+            Ok(first) if !args.has("partition") => args.add("offset", format!("{first}..")),
+            Ok(first) => args.add("offset", first.to_string()),
             Err(_) => {
                 return Err(Usage(format!(
                     "--offset takes start, end, a number, -N or a range such as 100..200, not \

@@ -17,11 +17,12 @@ impl ShortArgs {
     pub(super) fn new(operands: &[String], flags: &[String]) -> ShortArgs {
         let split = |word: &String| {
             let word = word.trim_start_matches('-');
-            word.split_once('=')
-                .map_or((word.to_owned(), None), |(name, value)| {
-                    (name.to_owned(), Some(value.to_owned()))
-                })
+            match word.split_once('=') {
+                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+                None => (word.to_owned(), None),
+            }
         };
+
         ShortArgs {
             operands: operands.iter().cloned().collect(),
             flags: flags.iter().map(split).collect(),
@@ -31,6 +32,7 @@ impl ShortArgs {
     /// Returns the flags as `--name` and `--name=value`, or an error if an operand is left.
     pub(super) fn into_words(self) -> Result<Vec<String>, Usage> {
         self.end("quote values that contain spaces")?;
+
         let word = |(name, value): (String, Option<String>)| {
             value.map_or_else(|| format!("--{name}"), |value| format!("--{name}={value}"))
         };
@@ -42,6 +44,7 @@ impl ShortArgs {
         let Some(word) = self.operands.front() else {
             return Ok(());
         };
+
         // Redact the argument, which may contain part of a password.
         let word = ottla_cli::secret_text::redact(word);
         Err(Usage(format!("unexpected argument '{word}'; {advice}")))
@@ -69,9 +72,9 @@ impl ShortArgs {
     }
 
     pub(super) fn move_operands_to_flag(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
-        self.operands(what)?
-            .into_iter()
-            .for_each(|value| self.add(flag, value));
+        for value in self.operands(what)? {
+            self.add(flag, value);
+        }
         Ok(())
     }
 
@@ -119,26 +122,20 @@ impl ShortArgs {
 
     /// Rejects invalid topic names. `for_patterns` is the command to suggest for patterns.
     pub(super) fn check_topics(&self, for_patterns: Option<&str>) -> Result<(), Usage> {
-        let Some(topic) = self
-            .values("topic")
-            .into_iter()
-            .find(|topic| topic_name::validate(topic).is_err())
-        else {
+        let is_valid = |topic: &str| topic_name::validate(topic).is_ok();
+        let topics = self.values("topic");
+        let Some(topic) = topics.into_iter().find(|topic| !is_valid(topic)) else {
             return Ok(());
         };
+
+        let is_list = topic.contains(',') && topic.split(',').all(is_valid);
+        let is_pattern = topic.contains(['*', '+', '?', '|', '[', '\\']);
         let advice = match for_patterns {
-            _ if topic.contains(',')
-                && topic
-                    .split(',')
-                    .all(|part| topic_name::validate(part).is_ok()) =>
-            {
-                "separate names with spaces".to_owned()
-            }
-            Some(line) if topic.contains(['*', '+', '?', '|', '[', '\\']) => {
-                format!("for a pattern use '{line} REGEX'")
-            }
+            _ if is_list => "separate names with spaces".to_owned(),
+            Some(command) if is_pattern => format!("for a pattern use '{command} REGEX'"),
             _ => "a name has up to 249 letters, digits, '.', '_' and '-'".to_owned(),
         };
+
         Err(Usage(format!(
             "'{}' is not a valid topic name; {advice}",
             ottla_cli::exit::excerpt(topic)

@@ -28,7 +28,7 @@ pub(super) const LIST: ShortCommand = ShortCommand {
     },
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
-    translate: |sentence| sentence.end("to list only some topics use --topic REGEX"),
+    translate: |args| args.end("to list only some topics use --topic REGEX"),
 };
 
 pub(super) const CREATE: ShortCommand = ShortCommand {
@@ -87,9 +87,9 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
             "--describe --under-replicated-partitions",
         ),
     ],
-    translate: |sentence| {
-        sentence.move_operands_to_flag("topic", "TOPIC")?;
-        sentence.check_topics(Some("ottla topics --describe --topic"))
+    translate: |args| {
+        args.move_operands_to_flag("topic", "TOPIC")?;
+        args.check_topics(Some("ottla topics --describe --topic"))
     },
     ..LIST
 };
@@ -113,7 +113,7 @@ pub(super) const ALTER: ShortCommand = ShortCommand {
         "orders -p 6 -c retention.ms=1d",
         "--alter --topic orders --partitions 6 --config retention.ms=1d",
     )],
-    translate: |sentence| take_topics(sentence, Some("ottla topics --alter --topic")),
+    translate: |args| take_topics(args, Some("ottla topics --alter --topic")),
     ..CREATE
 };
 
@@ -124,7 +124,7 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
     flags: Flags::Only(&["topic", "if-exists", "dry-run"]),
     letters: &[],
     examples: &[("orders --dry-run", "--delete --topic orders --dry-run")],
-    translate: |sentence| take_topics(sentence, Some("ottla topics --delete --topic")),
+    translate: |args| take_topics(args, Some("ottla topics --delete --topic")),
     ..ALTER
 };
 
@@ -139,7 +139,7 @@ pub(super) const PURGE: ShortCommand = ShortCommand {
         ("orders --dry-run", "--topic orders --all --dry-run"),
         ("orders --yes", "--topic orders --all --yes"),
     ],
-    translate: |sentence| take_topics(sentence, None),
+    translate: |args| take_topics(args, None),
     ..DELETE
 };
 
@@ -156,9 +156,9 @@ pub(super) const EXPORT: ShortCommand = ShortCommand {
     flags: Flags::All,
     own_flags: Vec::new,
     examples: &[("> topics.yaml", ""), ("orders --output json", "")],
-    translate: |sentence| {
-        sentence.move_operands_to_flag("topic", "TOPIC")?;
-        sentence.check_topics(None)
+    translate: |args| {
+        args.move_operands_to_flag("topic", "TOPIC")?;
+        args.check_topics(None)
     },
     ..LIST
 };
@@ -178,12 +178,12 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
         ("topics.yaml --execute", ""),
         ("topics.yaml --check", ""),
     ],
-    translate: |sentence| {
-        if !sentence.has("file") {
-            let file = sentence.operand("FILE")?;
-            sentence.add("file", file);
+    translate: |args| {
+        if !args.has("file") {
+            let file = args.operand("FILE")?;
+            args.add("file", file);
         }
-        sentence.end("apply one file at a time")
+        args.end("apply one file at a time")
     },
     ..EXPORT
 };
@@ -198,25 +198,27 @@ fn topic_flag() -> Vec<clap::Arg> {
 }
 
 /// Consumes the topic names. A number next to a name is probably a misplaced partition count.
-fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    let topics = sentence.operands("TOPIC")?;
+fn create(args: &mut ShortArgs) -> Result<(), Usage> {
+    let topics = args.operands("TOPIC")?;
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
-    let has_name = sentence.has("topic") || topics.iter().any(|topic| !is_number(topic));
+    let has_name = args.has("topic") || topics.iter().any(|topic| !is_number(topic));
+
     if let Some(number) = topics.iter().find(|topic| has_name && is_number(topic)) {
         return Err(Usage(format!(
             "'{number}' is ambiguous; use -p {number} for partitions, or --topic {number} for a \
              topic name"
         )));
     }
-    topics
-        .into_iter()
-        .for_each(|topic| sentence.add("topic", topic));
-    take_topics(sentence, None)
+
+    for topic in topics {
+        args.add("topic", topic);
+    }
+    take_topics(args, None)
 }
 
 /// Consumes one or more topic operands.
-fn take_topics(sentence: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
-    sentence.move_operands_to_flag("topic", "TOPIC")?;
-    sentence.require(&["topic"], "TOPIC")?;
-    sentence.check_topics(for_patterns)
+fn take_topics(args: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
+    args.move_operands_to_flag("topic", "TOPIC")?;
+    args.require(&["topic"], "TOPIC")?;
+    args.check_topics(for_patterns)
 }
