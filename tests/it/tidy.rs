@@ -614,11 +614,6 @@ const CYCLES: &[(&str, &[&str], &str)] = &[
         "a grammar is recursive, and the two grammars share one cursor and the rules for types",
     ),
     (
-        "admin-tools",
-        &["topics/change", "topics/configs"],
-        "a change of configs is a change of a topic",
-    ),
-    (
         "wire",
         &["protocol/api_key", "protocol/codec"],
         "the versions of an API are a range that the codec defines",

@@ -2,23 +2,22 @@
 //!
 //! Invariant: `--dry-run` never modifies the cluster.
 
-use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::outcome::Outcome;
 use ottla_cli::output::Format;
 use ottla_cli::propagation::{self, CommittedChanges, ExpectedTopic};
-use ottla_cli::select::{self, Selection};
+use ottla_cli::select::Selection;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConfigResource, NewPartitions, NewTopic};
+use ottla_client::admin::{Admin, ConfigResource, CreatedTopic, NewPartitions, NewTopic, Results};
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::options::Request;
-use super::{candidates, configs, explain};
+use super::explain::explain;
+use super::{Mode, Request, configs, select_topics};
 use crate::data_loss;
 
 /// Kafka's warning about topic names that may collide in metric names.
@@ -36,54 +35,65 @@ pub(super) async fn create(
             writeln!(session.out, "{COLLISION_WARNING}")?;
         }
         if name.is_empty() {
-            return Err(match session.compat() {
-                true => Failure::new("The given topic name '' cannot be represented in a request."),
-                false => Failure::new("the topic name is empty").advise("is a variable unset?"),
-            }
-            .into());
+            return Err(request.mode.empty_name_error().into());
         }
-    }
-    let new_topics: Vec<NewTopic> = request
-        .topics
-        .iter()
-        .map(|name| NewTopic {
-            name: name.clone(),
-            num_partitions: request.partitions,
-            replication_factor: request.replication_factor,
-            replicas_assignments: request
-                .replica_assignment
-                .iter()
-                .flatten()
-                .cloned()
-                .enumerate()
-                .map(|(at, it)| (at as i32, it))
-                .collect_map(),
-            configs: request.configs.clone(),
-        })
-        .collect();
-    let results = session
-        .with_progress(
-            "Creating",
-            admin.create_topics(&new_topics, request.dry_run),
-        )
-        .await;
-    if !request.dry_run {
-        let existing = results.iter().filter_map(|(name, result)| match result {
-            Ok(created) => Some((name.clone(), ExpectedTopic::Created(created.topic_id))),
-            // Another client may have created it just now.
-            Err(error) if request.if_not_exists && error.is(ErrorCode::TopicAlreadyExists) => {
-                Some((name.clone(), ExpectedTopic::MinPartitions(1)))
-            }
-            Err(_) => None,
-        });
-        CommittedChanges {
-            topics: existing.collect_map(),
-            ..Default::default()
-        }
-        .wait_for_brokers(session, admin)
-        .await;
     }
 
+    let results = create_topics(session, request, admin).await;
+    report_created(session, request, admin, &results).await
+}
+
+/// Creates the topics, and waits until the brokers know them.
+async fn create_topics(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+) -> Results<String, CreatedTopic> {
+    let replicas_by_partition = request.replica_assignment.iter().flatten().cloned();
+    let new_topic = |name: &String| NewTopic {
+        name: name.clone(),
+        num_partitions: request.partitions,
+        replication_factor: request.replication_factor,
+        replicas_assignments: (0..).zip(replicas_by_partition.clone()).collect_map(),
+        configs: request.configs.clone(),
+    };
+    let new_topics: Vec<NewTopic> = request.topics.iter().map(new_topic).collect();
+
+    let creating = admin.create_topics(&new_topics, request.dry_run);
+    let results = session.with_progress("Creating", creating).await;
+    if request.dry_run {
+        return results;
+    }
+
+    let existing = results.iter().filter_map(|(name, result)| match result {
+        Ok(created) => Some((name.clone(), ExpectedTopic::Created(created.topic_id))),
+        // Another client may have created it so recently that some brokers do not know it yet.
+        Err(error) if is_tolerated(error, request) => {
+            Some((name.clone(), ExpectedTopic::MinPartitions(1)))
+        }
+        Err(_) => None,
+    });
+    let changes = CommittedChanges {
+        topics: existing.collect_map(),
+        ..Default::default()
+    };
+    changes.wait_for_brokers(session, admin).await;
+
+    results
+}
+
+/// Returns whether `--if-not-exists` hides this error.
+fn is_tolerated(error: &ClientError, request: &Request) -> bool {
+    request.if_not_exists && error.is(ErrorCode::TopicAlreadyExists)
+}
+
+/// Prints the results in the order of the arguments. Explaining an error may take a request.
+async fn report_created(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+    results: &Results<String, CreatedTopic>,
+) -> anyhow::Result<Exit> {
     let mut outcome = Outcome::new(results.len());
     for name in &request.topics {
         match results.get(name) {
@@ -93,60 +103,22 @@ pub(super) async fn create(
                 } else {
                     format!("Created topic {name}.")
                 };
-                record_change(
-                    &mut outcome,
-                    session,
-                    name,
-                    Some(&text),
-                    &json!({"change": "created", "dryRun": request.dry_run}),
-                )?;
+                let document = json!({
+                    "topic": name,
+                    "change": "created",
+                    "dryRun": request.dry_run,
+                });
+                outcome.done(session, Some(&text), document)?;
             }
-            Some(Err(error))
-                if request.if_not_exists && error.is(ErrorCode::TopicAlreadyExists) => {}
-            Some(Err(error)) if session.compat() => outcome.failed(session, name, error.clone())?,
+            Some(Err(error)) if is_tolerated(error, request) => {}
             Some(Err(error)) => {
-                outcome.failed(session, name, explain::explain(error, request, admin).await)?
+                outcome.failed(session, name, explain(error, request, admin).await)?
             }
             None => {}
         }
     }
+
     outcome.finish(session)
-}
-
-/// Records a topic change for output. `details` holds additional JSON fields.
-pub(super) fn record_change(
-    outcome: &mut Outcome,
-    session: &mut Session,
-    topic: &str,
-    text: Option<&str>,
-    details: &Value,
-) -> io::Result<()> {
-    let mut change = serde_json::Map::from_iter([("topic".to_owned(), topic.into())]);
-    change.extend(details.as_object().cloned().unwrap_or_default());
-    outcome.done(session, text, change.into())
-}
-
-/// Returns the topics to change, or an error if a named topic does not exist.
-async fn select_existing_topics(
-    session: &Session,
-    request: &Request,
-    admin: &Admin,
-) -> anyhow::Result<Selection> {
-    let all = candidates(session, admin).await?;
-    let selection = match session.compat() {
-        true => select::select(&all, &request.topics, request.exclude_internal, false)?,
-        false => select::select_for_change(&all, &request.topics, request.exclude_internal)?,
-    };
-    match selection.missing.first() {
-        Some(name) if !request.if_exists => {
-            Err(
-                select::unlisted_topic_error(admin, name, &all, session.compat())
-                    .await
-                    .into(),
-            )
-        }
-        _ => Ok(selection),
-    }
 }
 
 pub(super) async fn alter(
@@ -155,116 +127,116 @@ pub(super) async fn alter(
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
     let selection = select_existing_topics(session, request, admin).await?;
-    if selection.names.is_empty() {
-        return Outcome::new(0).finish(session);
+    let names = &selection.names;
+    let mut outcome = Outcome::new(names.len());
+    if names.is_empty() {
+        return outcome.finish(session);
     }
-    if selection.by_pattern && selection.names.len() > 1 && !request.dry_run {
-        print_selection(
-            session,
-            "These topics match and will be changed",
-            &selection.names,
-        )?;
-        if !session.confirm(&format!("Change {} topics?", selection.names.len()), true)? {
+
+    if selection.by_pattern && names.len() > 1 && !request.dry_run {
+        let heading = "These topics match and will be changed";
+        request.mode.announce(session, heading, names)?;
+        if !session.confirm(&format!("Change {} topics?", names.len()), true)? {
             return Ok(Exit::FAILURE);
         }
     }
-    let topics: Vec<ConfigResource> = selection.names.iter().map(ConfigResource::topic).collect();
-    if request.asks
+
+    let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
+    if request.confirms_data_loss
         && !data_loss::confirm(session, admin, &topics, &configs::changes(request)).await?
     {
         return Ok(Exit::FAILURE);
     }
-    let mut outcome = Outcome::new(selection.names.len());
-    if !(request.configs.is_empty() && request.deleted_configs.is_empty()) {
-        configs::alter(session, request, admin, &selection.names, &mut outcome).await?;
+
+    if !request.configs.is_empty() || !request.deleted_configs.is_empty() {
+        let results = configs::alter(session, request, admin, names).await?;
+        configs::report(session, request, admin, &results, &mut outcome).await?;
     }
     if let Some(total_count) = request.partitions {
-        add_partitions(
-            session,
-            request,
-            admin,
-            &selection.names,
-            total_count,
-            &mut outcome,
-        )
-        .await?;
+        let results = add_partitions(session, request, admin, names, total_count).await;
+        report_partitions(session, request, &results, total_count, &mut outcome)?;
     }
+
     outcome.finish(session)
 }
 
+/// Raises the topics' number of partitions to `total_count`, and waits until the brokers know it.
 async fn add_partitions(
     session: &mut Session,
     request: &Request,
     admin: &Admin,
     names: &[String],
     total_count: i32,
-    outcome: &mut Outcome,
-) -> anyhow::Result<()> {
-    let mut new_partitions = BTreeMap::new();
-    for name in names {
-        let assignments = match &request.replica_assignment {
-            // `--replica-assignment` also lists the existing partitions, so skip those entries.
-            Some(assignment) => {
-                let existing = admin
-                    .cluster()
-                    .metadata()
-                    .topic(name)
-                    .map_or(0, |topic| topic.partitions.len());
-                Some(assignment.iter().skip(existing).cloned().collect())
-            }
-            None => None,
-        };
-        new_partitions.insert(
-            name.clone(),
-            NewPartitions {
-                total_count,
-                assignments,
-            },
-        );
-    }
-    let results = session
-        .with_progress(
-            "Adding partitions",
-            admin.create_partitions(&new_partitions, request.dry_run),
-        )
-        .await;
+) -> Results<String, ()> {
+    let metadata = admin.cluster().metadata();
+    let new_partitions = |name: &str| {
+        // `--replica-assignment` also lists the existing partitions, so skip those entries.
+        let existing = metadata
+            .topic(name)
+            .map_or(0, |topic| topic.partitions.len());
+        let assignments = request
+            .replica_assignment
+            .as_ref()
+            .map(|all| all.iter().skip(existing).cloned().collect());
+        NewPartitions {
+            total_count,
+            assignments,
+        }
+    };
+    let by_topic = names
+        .iter()
+        .map(|name| (name.clone(), new_partitions(name)))
+        .collect_map();
+
+    let adding = admin.create_partitions(&by_topic, request.dry_run);
+    let results = session.with_progress("Adding partitions", adding).await;
+
     let altered = results
         .iter()
-        .filter(|(_, result)| result.is_ok() && !request.dry_run);
-    let topics = altered
-        .map(|(name, _)| (name.clone(), ExpectedTopic::MinPartitions(total_count)))
-        .collect_map();
-    CommittedChanges {
-        topics,
+        .filter(|(_, result)| result.is_ok() && !request.dry_run)
+        .map(|(name, _)| (name.clone(), ExpectedTopic::MinPartitions(total_count)));
+    let changes = CommittedChanges {
+        topics: altered.collect_map(),
         ..Default::default()
-    }
-    .wait_for_brokers(session, admin)
-    .await;
+    };
+    changes.wait_for_brokers(session, admin).await;
 
-    for (name, result) in &results {
+    results
+}
+
+fn report_partitions(
+    session: &mut Session,
+    request: &Request,
+    results: &Results<String, ()>,
+    total_count: i32,
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    for (name, result) in results {
         if let Err(error) = result {
             outcome.failed(session, name, error.clone())?;
             continue;
         }
-        let text = match request.dry_run {
-            true => Some(format!("Topic {name} can have {total_count} partitions.")),
+
+        let text = if request.dry_run {
+            Some(format!("Topic {name} can have {total_count} partitions."))
+        } else if session.terminals.stdout {
+            Some(format!("Topic {name} now has {total_count} partitions."))
+        } else {
             // Print nothing when piped, to match Kafka's tool.
-            false => session
-                .terminals
-                .stdout
-                .then(|| format!("Topic {name} now has {total_count} partitions.")),
+            None
         };
-        record_change(
-            outcome,
-            session,
-            name,
-            text.as_deref(),
-            &json!({"change": "altered", "dryRun": request.dry_run, "partitions": total_count}),
-        )?;
+        let document = json!({
+            "topic": name,
+            "change": "altered",
+            "dryRun": request.dry_run,
+            "partitions": total_count,
+        });
+        outcome.done(session, text.as_deref(), document)?;
     }
     Ok(())
 }
 
+/// Deletes the selected topics. `servers` names the cluster in the prompt.
 pub(super) async fn delete(
     session: &mut Session,
     request: &Request,
@@ -273,58 +245,61 @@ pub(super) async fn delete(
 ) -> anyhow::Result<Exit> {
     let selection = select_existing_topics(session, request, admin).await?;
     let names = &selection.names;
-    if names.is_empty() {
-        return Outcome::new(0).finish(session);
-    }
-    if request.dry_run {
+
+    if request.dry_run || names.is_empty() {
         let mut outcome = Outcome::new(names.len());
         for name in names {
             let text = format!("Topic {name} would be deleted.");
-            record_change(
-                &mut outcome,
-                session,
-                name,
-                Some(&text),
-                &json!({"change": "deleted", "dryRun": true}),
-            )?;
+            let document = json!({"topic": name, "change": "deleted", "dryRun": true});
+            outcome.done(session, Some(&text), document)?;
         }
         return outcome.finish(session);
     }
-    let by_pattern = selection.by_pattern && names.len() > 1;
-    if by_pattern {
-        print_selection(session, "These topics match and will be deleted", names)?;
+
+    // Without a terminal, only a pattern that matches several topics needs `--yes`.
+    let matches_several = selection.by_pattern && names.len() > 1;
+    if matches_several {
+        let heading = "These topics match and will be deleted";
+        request.mode.announce(session, heading, names)?;
     }
+
+    let has_warned = request.confirms_data_loss
+        && data_loss::warn_internal_topics(session, admin, names).await?;
+    let anyway = if has_warned { " anyway" } else { "" };
     let what = match names.as_slice() {
         [name] => format!("topic '{name}' and all its records"),
         _ => format!("{} topics and all their records", names.len()),
     };
-    let despite = if request.asks && data_loss::warn_internal_topics(session, admin, names).await? {
-        " anyway"
-    } else {
-        ""
-    };
-    if !session.confirm(&format!("Delete {what} at {servers}{despite}?"), by_pattern)? {
+    let question = format!("Delete {what} at {servers}{anyway}?");
+    if !session.confirm(&question, matches_several)? {
         return Ok(Exit::FAILURE);
     }
+
     let results = propagation::delete_topics(session, admin, names).await;
+    report_deleted(session, request.mode, &results)
+}
+
+fn report_deleted(
+    session: &mut Session,
+    mode: Mode,
+    results: &Results<String, ()>,
+) -> anyhow::Result<Exit> {
+    // Kafka's tool prints nothing for a deleted topic, and gives no advice.
+    let is_native = mode == Mode::Native;
+    let prints_lines = is_native && session.terminals.stdout;
+
     let mut outcome = Outcome::new(results.len());
-    for (name, result) in &results {
+    for (name, result) in results {
         match result {
             Ok(()) => {
-                let is_told = session.terminals.stdout && !session.compat();
-                let text = is_told.then(|| format!("Deleted topic {name}."));
-                record_change(
-                    &mut outcome,
-                    session,
-                    name,
-                    text.as_deref(),
-                    &json!({"change": "deleted", "dryRun": false}),
-                )?;
+                let text = prints_lines.then(|| format!("Deleted topic {name}."));
+                let document = json!({"topic": name, "change": "deleted", "dryRun": false});
+                outcome.done(session, text.as_deref(), document)?;
             }
             Err(ClientError::Api(ApiError {
                 code: ErrorCode::TopicDeletionDisabled,
                 ..
-            })) if !session.compat() => {
+            })) if is_native => {
                 let failure = Failure::new(ErrorCode::TopicDeletionDisabled.message())
                     .advise("the brokers have delete.topic.enable=false");
                 return Err(failure.into());
@@ -332,13 +307,23 @@ pub(super) async fn delete(
             Err(error) => outcome.failed(session, name, error.clone())?,
         }
     }
+
     outcome.finish(session)
 }
 
-/// Lists the selected topics on standard error, before a prompt or a rejection.
-fn print_selection(session: &mut Session, what: &str, names: &[String]) -> anyhow::Result<()> {
-    if session.compat() {
-        return Ok(());
+/// Returns the topics to alter or delete, or an error if a named topic does not exist.
+async fn select_existing_topics(
+    session: &Session,
+    request: &Request,
+    admin: &Admin,
+) -> anyhow::Result<Selection> {
+    let (all, selection) = select_topics(session, request, admin).await?;
+
+    if let Some(name) = selection.missing.first()
+        && !request.if_exists
+    {
+        let failure = request.mode.missing_topic_error(admin, name, &all).await;
+        return Err(failure.into());
     }
-    Ok(session.announce(what, names)?)
+    Ok(selection)
 }

@@ -7,14 +7,16 @@ use ottla_cli::exit::Failure;
 use ottla_cli::outcome::Outcome;
 use ottla_cli::propagation;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource};
+use ottla_client::admin::{
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource, Results,
+};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::change::record_change;
+use super::Request;
 use super::explain::{explain, similar_config};
-use super::options::Request;
 
+/// Returns the operations of `--config`, followed by those of `--delete-config`.
 pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
     let set = request
         .configs
@@ -24,6 +26,7 @@ pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
         .deleted_configs
         .iter()
         .map(|name| (name, AlterConfigOpType::Delete, None));
+
     set.chain(delete)
         .map(|(name, type_, value)| AlterConfigOp {
             name: name.clone(),
@@ -38,41 +41,53 @@ pub(super) async fn alter(
     request: &Request,
     admin: &Admin,
     names: &[String],
-    outcome: &mut Outcome,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Results<ConfigResource, ()>> {
     check_deletions(request, admin, names).await?;
+
     let changes = changes(request);
     let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> = names
         .iter()
         .map(|name| (ConfigResource::topic(name), changes.clone()))
         .collect_map();
-    let results = propagation::alter_configs(session, admin, by_topic, request.dry_run).await;
+
+    Ok(propagation::alter_configs(session, admin, by_topic, request.dry_run).await)
+}
+
+pub(super) async fn report(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+    results: &Results<ConfigResource, ()>,
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    let changes = changes(request);
     let verb = if request.dry_run { "can be" } else { "is now" };
-    let sentence = |change: &AlterConfigOp| {
+    let describe = |change: &AlterConfigOp| {
         let value = change.value.as_deref().unwrap_or("the cluster's default");
         format!("{} {verb} {value}", change.name)
     };
+    let summary = changes.iter().map(describe).collect::<Vec<_>>().join(", ");
+
     let configs: Value = changes
         .iter()
         .map(|change| (change.name.clone(), change.value.clone()))
         .collect();
-    for (topic, result) in &results {
+
+    for (topic, result) in results {
         let name = &topic.name;
-        if let Err(error) = result {
-            outcome.failed(session, name, explain(error, request, admin).await)?;
-            continue;
+        match result {
+            Ok(()) => {
+                let text = format!("Topic {name}: {summary}.");
+                let document = json!({
+                    "topic": name,
+                    "change": "altered",
+                    "dryRun": request.dry_run,
+                    "configs": configs,
+                });
+                outcome.done(session, Some(&text), document)?;
+            }
+            Err(error) => outcome.failed(session, name, explain(error, request, admin).await)?,
         }
-        let text = format!(
-            "Topic {name}: {}.",
-            changes.iter().map(sentence).collect::<Vec<_>>().join(", ")
-        );
-        record_change(
-            outcome,
-            session,
-            name,
-            Some(&text),
-            &json!({"change": "altered", "dryRun": request.dry_run, "configs": configs}),
-        )?;
     }
     Ok(())
 }
@@ -82,6 +97,7 @@ async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> 
     if request.deleted_configs.is_empty() {
         return Ok(());
     }
+
     let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
     for (topic, entries) in admin.describe_configs(&topics, None, false, false).await {
         let entries = entries?;
@@ -90,13 +106,12 @@ async fn check_deletions(request: &Request, admin: &Admin, names: &[String]) -> 
                 entry.name == *name && entry.source == ConfigSource::DynamicTopicConfig
             })
         };
+
         if let Some(name) = request.deleted_configs.iter().find(|name| !is_set(name)) {
             let failure = Failure::new(format!("topic '{}' does not override {name}", topic.name));
-            return Err(match similar_config(name) {
-                Some(advice) => failure.advise(advice),
-                None => failure.advise("describe the topic to see its overrides"),
-            }
-            .into());
+            let advice = similar_config(name)
+                .unwrap_or_else(|| "describe the topic to see its overrides".to_owned());
+            return Err(failure.advise(advice).into());
         }
     }
     Ok(())

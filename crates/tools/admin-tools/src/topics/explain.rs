@@ -6,7 +6,8 @@ use ottla_client::admin::Admin;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::options::{Request, TOPIC_CONFIGS};
+use super::options::TOPIC_CONFIGS;
+use super::{Mode, Request};
 
 /// Appends advice to an error. The broker's message stays first, because scripts may match it.
 pub(super) async fn explain(
@@ -14,6 +15,10 @@ pub(super) async fn explain(
     request: &Request,
     admin: &Admin,
 ) -> anyhow::Error {
+    if request.mode == Mode::Compat {
+        return error.clone().into();
+    }
+
     let advice = match error.code() {
         Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => {
             Some("expected a whole number".to_owned())
@@ -21,29 +26,7 @@ pub(super) async fn explain(
         Some(ErrorCode::InvalidConfig) => {
             request.configs.keys().find_map(|name| similar_config(name))
         }
-        Some(ErrorCode::InvalidReplicationFactor) => match admin.describe_cluster(false).await {
-            Ok(cluster)
-                if request.replication_factor.is_some_and(|factor| {
-                    (1..=cluster.brokers.len()).contains(&(factor as usize))
-                }) =>
-            {
-                Some(
-                    "a broker is stopping or cordoned; 'ottla cluster add-broker --id ID' \
-                     uncordons one"
-                        .to_owned(),
-                )
-            }
-            Ok(cluster) if cluster.brokers.len() == 1 => {
-                Some("there is 1 broker: use --replication-factor 1".to_owned())
-            }
-            Ok(cluster) => {
-                let brokers = cluster.brokers.len();
-                Some(format!(
-                    "there are {brokers} brokers: use --replication-factor {brokers} or less"
-                ))
-            }
-            Err(_) => None,
-        },
+        Some(ErrorCode::InvalidReplicationFactor) => replication_advice(request, admin).await,
         Some(ErrorCode::InvalidTopicException) if error.to_string().contains("collides") => Some(
             "choose another name, because metric names treat '.' and '_' as the same".to_owned(),
         ),
@@ -55,6 +38,7 @@ pub(super) async fn explain(
         }
         _ => None,
     };
+
     match advice {
         Some(advice) => Failure::new(error.to_string().trim_end_matches('.'))
             .caused_by(error)
@@ -64,11 +48,29 @@ pub(super) async fn explain(
     }
 }
 
+/// Says why the cluster rejected a replication factor, if it can be asked for its brokers.
+async fn replication_advice(request: &Request, admin: &Admin) -> Option<String> {
+    let brokers = admin.describe_cluster(false).await.ok()?.brokers.len();
+    let has_enough_brokers = request
+        .replication_factor
+        .is_some_and(|factor| (1..=brokers).contains(&(factor as usize)));
+
+    Some(if has_enough_brokers {
+        "a broker is stopping or cordoned; 'ottla cluster add-broker --id ID' uncordons one"
+            .to_owned()
+    } else if brokers == 1 {
+        "there is 1 broker: use --replication-factor 1".to_owned()
+    } else {
+        format!("there are {brokers} brokers: use --replication-factor {brokers} or less")
+    })
+}
+
 /// Suggests a similar name for an unknown topic config.
 pub(super) fn similar_config(name: &str) -> Option<String> {
     if TOPIC_CONFIGS.contains(&name) {
         return None;
     }
+
     suggest::closest(name, TOPIC_CONFIGS.iter().copied())
         .map(|near| format!("did you mean '{near}'?"))
 }

@@ -15,6 +15,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::{Filters, Mode, Request};
 use crate::units;
 
 pub(crate) const TOPIC_CONFIGS: &[&str] = &[
@@ -162,6 +163,7 @@ pub(crate) fn command() -> Command {
          orders --config retention.ms=86400000\n  kafka-topics --bootstrap-server localhost:9092 \
          --delete --topic 'tmp-.*' --dry-run",
     );
+
     args::with_general_args(command)
 }
 
@@ -189,7 +191,12 @@ const FILTERS: [&str; 4] = [
     "unavailable-partitions",
 ];
 
-pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+/// Returns the action, after checking that the other flags fit it.
+pub(super) fn parse_action(
+    session: &mut Session,
+    options: &Options,
+    mode: Mode,
+) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (actions.next(), actions.next()) else {
         return Err(Usage::new(
@@ -197,29 +204,34 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
              --delete",
         ));
     };
-    if options.has("delete-config") && !session.compat() && action != Action::Alter {
-        session.warn("--delete-config has no effect without --alter");
-    } else if options.has("delete-config") && session.compat() {
-        // Kafka's tool prints this notice without a program name prefix.
-        let _ = writeln!(
-            session.err,
-            "delete-config option is no longer supported and deprecated since version 4.0. The \
-             config will be fully removed in future releases."
-        );
+
+    if options.has("delete-config") {
+        match mode {
+            Mode::Native if action == Action::Alter => {}
+            Mode::Native => session.warn("--delete-config has no effect without --alter"),
+            Mode::Compat => {
+                // Kafka's tool prints this notice without a program name prefix.
+                let _ = writeln!(
+                    session.err,
+                    "delete-config option is no longer supported and deprecated since version \
+                     4.0. The config will be fully removed in future releases."
+                );
+            }
+        }
     }
+
     if !connect::has_servers(session, options) {
-        let also = if session.compat() {
-            ""
-        } else {
-            " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+        let also = match mode {
+            Mode::Native => {
+                " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+            }
+            Mode::Compat => "",
         };
         return Err(Usage(format!("--bootstrap-server must be specified{also}")));
     }
-    if action == Action::Describe
-        && options.has("if-exists")
-        && !options.has("topic")
-        && !options.has("topic-id")
-    {
+
+    let names_topic = options.has("topic") || options.has("topic-id");
+    if action == Action::Describe && options.has("if-exists") && !names_topic {
         return Err(Usage::new(
             "--topic or --topic-id is required to describe a topic",
         ));
@@ -227,24 +239,11 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     if !matches!(action, Action::List | Action::Describe) {
         options.require("topic")?;
     }
-    let changes_configs =
-        !session.compat() && (options.has("config") || options.has("delete-config"));
-    if action == Action::Alter && !changes_configs {
-        if options.has("bootstrap-server") && options.has("config") {
-            return Err(Usage::new(
-                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \
-                 \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)",
-            ));
-        }
-        if !session.compat() && !options.has("partitions") {
-            return Err(Usage::new(
-                "--alter needs something to change: --partitions N, --config NAME=VALUE or \
-                 --delete-config NAME",
-            ));
-        }
-        options.require("partitions")?;
+    if action == Action::Alter {
+        check_alter(options, mode)?;
     }
-    let not_with = |used: &str, allowed: &[Action]| {
+
+    let only_with = |used: &str, allowed: &[Action]| {
         let others: Vec<&str> = ACTIONS
             .iter()
             .filter(|(_, action)| !allowed.contains(action))
@@ -252,147 +251,123 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
             .collect();
         options.conflict(used, &others)
     };
-    not_with("config", &[Action::Alter, Action::Create])?;
-    not_with("partitions", &[Action::Alter, Action::Create])?;
-    not_with("replication-factor", &[Action::Create])?;
-    not_with("replica-assignment", &[Action::Alter, Action::Create])?;
+
+    only_with("config", &[Action::Alter, Action::Create])?;
+    only_with("partitions", &[Action::Alter, Action::Create])?;
+    only_with("replication-factor", &[Action::Create])?;
+    only_with("replica-assignment", &[Action::Alter, Action::Create])?;
     if action == Action::Create {
         options.conflict("replica-assignment", &["partitions", "replication-factor"])?;
     }
+
     for filter in FILTERS {
-        not_with(filter, &[Action::Describe])?;
+        only_with(filter, &[Action::Describe])?;
         options.conflict(filter, &["topics-with-overrides"])?;
     }
-    not_with("topics-with-overrides", &[Action::Describe])?;
-    not_with(
+    only_with("topics-with-overrides", &[Action::Describe])?;
+
+    only_with(
         "if-exists",
         &[Action::Alter, Action::Delete, Action::Describe],
     )?;
-    not_with("if-not-exists", &[Action::Create])?;
-    not_with("exclude-internal", &[Action::List, Action::Describe])?;
-    not_with("dry-run", &[Action::Create, Action::Alter, Action::Delete])?;
+    only_with("if-not-exists", &[Action::Create])?;
+    only_with("exclude-internal", &[Action::List, Action::Describe])?;
+    only_with("dry-run", &[Action::Create, Action::Alter, Action::Delete])?;
+
     Ok(action)
 }
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct Request {
-    pub(super) topics: Vec<String>,
-    /// Whether `topics` are always literal names, never patterns.
-    pub(super) are_names: bool,
-    pub(super) topic_id: Option<Uuid>,
-    pub(super) partitions: Option<i32>,
-    pub(super) replication_factor: Option<i16>,
-    pub(super) replica_assignment: Option<Vec<Vec<i32>>>,
-    pub(super) configs: BTreeMap<String, String>,
-    pub(super) deleted_configs: Vec<String>,
-    pub(super) exclude_internal: bool,
-    pub(super) if_exists: bool,
-    pub(super) if_not_exists: bool,
-    pub(super) dry_run: bool,
-    /// Whether to warn and prompt before a change that may delete records.
-    pub(super) asks: bool,
-    pub(super) partitions_per_response: i32,
-    pub(super) filters: Filters,
-}
+/// Checks that `--alter` has something to change. Kafka's tool can only add partitions.
+fn check_alter(options: &Options, mode: Mode) -> Result<(), Usage> {
+    let has_change =
+        options.has("partitions") || options.has("config") || options.has("delete-config");
 
-/// The partition filters for `--describe`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Filters {
-    pub(super) under_replicated: bool,
-    pub(super) unavailable: bool,
-    pub(super) under_min_isr: bool,
-    pub(super) at_min_isr: bool,
-    /// Whether to show only topics with overridden configs, without their partitions.
-    pub(super) overrides: bool,
-}
-
-impl Filters {
-    /// Returns whether a filter selects partitions by state, which omits the topic summary lines.
-    pub(super) fn has_partition_filter(&self) -> bool {
-        self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr
+    match mode {
+        Mode::Native if has_change => Ok(()),
+        Mode::Native => Err(Usage::new(
+            "--alter needs something to change: --partitions N, --config NAME=VALUE or \
+             --delete-config NAME",
+        )),
+        Mode::Compat if options.has("bootstrap-server") && options.has("config") => {
+            Err(Usage::new(
+                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \
+                 \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)",
+            ))
+        }
+        Mode::Compat => options.require("partitions"),
     }
 }
 
 impl Request {
     /// Reads the values of the arguments. Kafka's tool does this only after it has created a
     /// client, so with `KAFKA_CLI_COMPAT` errors count as execution failures.
-    pub(super) fn read(action: Action, options: &Options, strict: bool) -> anyhow::Result<Request> {
-        let topics: Vec<String> = if strict {
-            options
-                .value("topic")?
-                .into_iter()
-                .map(str::to_owned)
-                .collect()
-        } else {
-            options
-                .values("topic")
-                .into_iter()
-                .map(str::to_owned)
-                .collect()
+    pub(super) fn read(action: Action, options: &Options, mode: Mode) -> anyhow::Result<Request> {
+        // Kafka's tool takes one `--topic`, and ignores `--delete-config`.
+        let (topics, deleted_configs) = match mode {
+            Mode::Native => (options.values("topic"), options.values("delete-config")),
+            Mode::Compat => (Vec::from_iter(options.value("topic")?), Vec::new()),
         };
-        let changes = matches!(action, Action::Create | Action::Alter);
+
         let partitions: Option<i32> = options.parsed("partitions")?;
         let replication_factor: Option<i32> = options.parsed("replication-factor")?;
         if action == Action::Create {
-            if replication_factor.is_some_and(|factor| !(1..=i32::from(i16::MAX)).contains(&factor))
-            {
-                return Err(Failure::new(format!(
-                    "The replication factor must be between 1 and {} inclusive",
-                    i16::MAX
-                ))
-                .illegal_argument()
-                .into());
+            let max_factor = i32::from(i16::MAX);
+            if replication_factor.is_some_and(|factor| !(1..=max_factor).contains(&factor)) {
+                let text =
+                    format!("The replication factor must be between 1 and {max_factor} inclusive");
+                return Err(Failure::new(text).illegal_argument().into());
             }
+
             if partitions.is_some_and(|partitions| partitions < 1) {
-                let text = if strict {
-                    "The partitions must be greater than 0"
-                } else {
-                    "--partitions must be at least 1"
+                let text = match mode {
+                    Mode::Native => "--partitions must be at least 1",
+                    Mode::Compat => "The partitions must be greater than 0",
                 };
                 return Err(Failure::new(text).illegal_argument().into());
             }
         }
+
+        let is_change = matches!(action, Action::Create | Action::Alter);
         let replica_assignment = match options.value("replica-assignment")? {
-            Some(text) if changes && !text.is_empty() => Some(parse_replica_assignment(text)?),
+            Some(text) if is_change && !text.is_empty() => Some(parse_replica_assignment(text)?),
             _ => None,
         };
         let topic_id = match options.value("topic-id")? {
             Some(text) => {
-                let id: Uuid = text.parse().map_err(|_| match strict {
-                    true => Failure::new(kafkas_uuid_error(text)),
-                    false => Failure::new(format!("'{text}' is not a topic id"))
+                let id: Uuid = text.parse().map_err(|_| match mode {
+                    Mode::Native => Failure::new(format!("'{text}' is not a topic id"))
                         .advise("--describe --topic NAME shows a topic's id"),
+                    Mode::Compat => Failure::new(kafkas_uuid_error(text)),
                 })?;
                 Some(id).filter(|id| !id.is_zero())
             }
             None => None,
         };
+        let configs = if is_change {
+            parse_configs(&options.values("config"), mode)?
+        } else {
+            BTreeMap::new()
+        };
+
         Ok(Request {
-            topics,
-            are_names: options.is_short() && action != Action::List,
+            mode,
+            topics: topics.into_iter().map(str::to_owned).collect(),
+            are_names: match action {
+                Action::List => false,
+                Action::Describe => options.is_short(),
+                Action::Create | Action::Alter | Action::Delete => true,
+            },
             topic_id,
             partitions,
             replication_factor: replication_factor.and_then(|factor| i16::try_from(factor).ok()),
             replica_assignment,
-            configs: if changes {
-                parse_configs(&options.values("config"), strict)?
-            } else {
-                BTreeMap::new()
-            },
-            deleted_configs: if strict {
-                Vec::new()
-            } else {
-                options
-                    .values("delete-config")
-                    .into_iter()
-                    .map(str::to_owned)
-                    .collect()
-            },
+            configs,
+            deleted_configs: deleted_configs.into_iter().map(str::to_owned).collect(),
             exclude_internal: options.has("exclude-internal"),
             if_exists: options.has("if-exists"),
             if_not_exists: options.has("if-not-exists"),
             dry_run: options.has("dry-run"),
-            asks: false,
+            confirms_data_loss: false,
             partitions_per_response: options
                 .parsed("partition-size-limit-per-response")?
                 .unwrap_or(2000),
@@ -415,13 +390,16 @@ pub(crate) fn kafkas_uuid_error(text: &str) -> String {
             &text[..end]
         );
     }
+
     let illegal = |c: &char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '='));
     if let Some(character) = text.chars().find(illegal) {
         return format!("Illegal base64 character {:x}", u32::from(character));
     }
+
     if text.trim_end_matches('=').len() % 4 == 1 {
         return "Last unit does not have enough valid bits".to_owned();
     }
+
     // Four characters of base64 contain three bytes.
     let bytes = text.trim_end_matches('=').len() * 3 / 4;
     format!(
@@ -444,6 +422,7 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
                     .map_err(|_| Failure::new(format!("For input string: \"{id}\"")))
             })
             .collect::<Result<_, _>>()?;
+
         let mut seen = BTreeSet::new();
         let duplicates: BTreeSet<i32> = brokers
             .iter()
@@ -457,6 +436,7 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
                 duplicates.join(",")
             )));
         }
+
         if partitions
             .first()
             .is_some_and(|first| first.len() != brokers.len())
@@ -465,22 +445,28 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
                 "Partition {number} has different replication factor: {brokers:?}"
             )));
         }
+
         partitions.push(brokers);
     }
     Ok(partitions)
 }
 
-/// Parses and trims `key=value` pairs; the last duplicate wins. Values may have units (`7d`). With
-/// `kafkas_words`, units are not allowed and configs are validated locally, as in Kafka's tool.
-fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, String>, Failure> {
-    let mut configs = parse_pairs(texts, kafkas_words)?;
-    if kafkas_words {
-        check_as_kafka(&configs)
-            .map_err(|error| Failure::new(error.to_string()).with_code(ErrorCode::InvalidConfig))?;
-    } else {
-        for (name, value) in &mut configs {
-            *value = units::resolve(name, value)?;
+/// Parses and trims `key=value` pairs; the last duplicate wins. Values may have units (`7d`).
+/// Kafka's tool allows no units, and validates the configs locally.
+fn parse_configs(texts: &[&str], mode: Mode) -> Result<BTreeMap<String, String>, Failure> {
+    let mut configs = texts
+        .iter()
+        .map(|text| parse_pair(text, mode))
+        .try_collect_map()?;
+
+    match mode {
+        Mode::Native => {
+            for (name, value) in &mut configs {
+                *value = units::resolve(name, value)?;
+            }
         }
+        Mode::Compat => check_as_kafka(&configs)
+            .map_err(|error| Failure::new(error.to_string()).with_code(ErrorCode::InvalidConfig))?,
     }
     Ok(configs)
 }
@@ -495,29 +481,28 @@ fn check_as_kafka(configs: &BTreeMap<String, String>) -> Result<(), ConfigError>
             "Unknown topic config name: {unknown}"
         )));
     }
+
     config::rules::compaction_lags(&config::topic().parse(configs)?)
 }
 
-fn parse_pairs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, String>, Failure> {
-    texts
-        .iter()
-        .map(|text| {
-            let parts: Vec<&str> = text.split('=').collect();
-            // Kafka splits at every '=' and requires exactly two parts, so a value cannot be empty
-            // or contain '='.
-            match parts[..] {
-                [key, value] if !value.trim().is_empty() => {
-                    Ok((key.trim().to_owned(), value.trim().to_owned()))
-                }
-                _ if kafkas_words => Err(Failure::new(
-                    "requirement failed: Invalid topic config: all configs to be added must be in \
-                     the format \"key=val\".",
-                )),
-                _ => Err(Failure::new(format!("--config {text} is not NAME=VALUE"))
-                    .advise("for example, use --config retention.ms=86400000")),
-            }
-        })
-        .try_collect_map()
+fn parse_pair(text: &str, mode: Mode) -> Result<(String, String), Failure> {
+    // Kafka splits at every '=' and requires exactly two parts, so a value cannot be empty or
+    // contain '='.
+    let parts: Vec<&str> = text.split('=').collect();
+    if let [key, value] = parts[..]
+        && !value.trim().is_empty()
+    {
+        return Ok((key.trim().to_owned(), value.trim().to_owned()));
+    }
+
+    Err(match mode {
+        Mode::Native => Failure::new(format!("--config {text} is not NAME=VALUE"))
+            .advise("for example, use --config retention.ms=86400000"),
+        Mode::Compat => Failure::new(
+            "requirement failed: Invalid topic config: all configs to be added must be in the \
+             format \"key=val\".",
+        ),
+    })
 }
 
 #[cfg(test)]
@@ -526,7 +511,7 @@ mod tests {
 
     #[test]
     fn compat_mode_validates_configs_locally() {
-        let message = |text: &str| parse_configs(&[text], true).unwrap_err().message;
+        let message = |text: &str| parse_configs(&[text], Mode::Compat).unwrap_err().message;
         assert_eq!(
             message("retention.sm=1"),
             "Unknown topic config name: retention.sm"
@@ -535,7 +520,7 @@ mod tests {
             message("retention.ms=7d"),
             "Invalid value 7d for configuration retention.ms: Not a number of type LONG"
         );
-        assert!(parse_configs(&["retention.ms=7"], true).is_ok());
+        assert!(parse_configs(&["retention.ms=7"], Mode::Compat).is_ok());
     }
 
     #[test]
@@ -558,13 +543,13 @@ mod tests {
 
     #[test]
     fn configs_are_key_and_value() {
-        let configs = parse_configs(&["a=1", "b.ms = 2m", "a=3"], false).unwrap();
+        let configs = parse_configs(&["a=1", "b.ms = 2m", "a=3"], Mode::Native).unwrap();
         assert_eq!(
             configs.into_iter().collect::<Vec<_>>(),
             [("a".into(), "3".into()), ("b.ms".into(), "120000".into())]
         );
         for bad in ["a", "a=", "a=b=c"] {
-            assert!(parse_configs(&[bad], false).is_err(), "{bad}");
+            assert!(parse_configs(&[bad], Mode::Native).is_err(), "{bad}");
         }
     }
 }

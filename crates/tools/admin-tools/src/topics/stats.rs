@@ -46,24 +46,24 @@ pub(super) struct PartitionStats {
     age_ms: Option<i64>,
 }
 
+/// Returns the statistics of each topic, by its name.
 pub(super) async fn fetch(
     admin: &Admin,
     topics: &[TopicDescription],
 ) -> BTreeMap<String, TopicStats> {
-    let admin = &Admin::new(
-        admin
-            .cluster()
-            .until(Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT)),
-    );
+    let deadline = Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT);
+    let admin = &Admin::new(admin.cluster().until(deadline));
+
     // Skip leaderless partitions, which the client would retry until the deadline.
     let mut online = Vec::new();
     for topic in topics {
-        online.extend(
-            topic.partitions.iter().filter_map(|it| {
-                Some((TopicPartition::new(&topic.name, it.partition), it.leader?))
-            }),
-        );
+        for info in &topic.partitions {
+            if let Some(leader) = info.leader {
+                online.push((TopicPartition::new(&topic.name, info.partition), leader));
+            }
+        }
     }
+
     let list = async |spec: OffsetSpec| {
         let specs = online
             .iter()
@@ -85,24 +85,24 @@ pub(super) async fn fetch(
         tiered::partition_sizes(admin, &online),
         group_status::load_for_topics(admin, &names),
     );
+
     let now_ms = SystemClock::new().now_ms();
     let of_partition = |partition: TopicPartition| {
-        let [first_offset, end_offset] =
-            [&firsts, &ends].map(|offsets| offsets.get(&partition).map(|listed| listed.offset));
+        let first_offset = firsts.get(&partition).map(|listed| listed.offset);
+        let end_offset = ends.get(&partition).map(|listed| listed.offset);
         let newest = newest
             .get(&partition)
             .filter(|listed| listed.timestamp >= 0 && first_offset != end_offset);
-        let age_ms = newest.map(|listed| now_ms.saturating_sub(listed.timestamp));
-        (
-            partition.partition,
-            PartitionStats {
-                first_offset,
-                end_offset,
-                size_bytes: sizes.get(&partition).copied(),
-                age_ms,
-            },
-        )
+
+        let stats = PartitionStats {
+            first_offset,
+            end_offset,
+            size_bytes: sizes.get(&partition).copied(),
+            age_ms: newest.map(|listed| now_ms.saturating_sub(listed.timestamp)),
+        };
+        (partition.partition, stats)
     };
+
     let of_topic = |topic: &TopicDescription| {
         let partitions = topic
             .partitions
@@ -119,6 +119,7 @@ pub(super) async fn fetch(
         });
         (topic.name.clone(), TopicStats { partitions, groups })
     };
+
     topics.iter().map(of_topic).collect_map()
 }
 
@@ -142,10 +143,9 @@ impl PartitionStats {
     }
 
     pub(super) fn cells(self) -> [TableCell; 4] {
-        let (size, age) = (
-            self.size_bytes.map(format_size),
-            self.age_ms.map(format_age),
-        );
+        let size = self.size_bytes.map(format_size);
+        let age = self.age_ms.map(format_age);
+
         [
             or_dash(&self.first_offset),
             or_dash(&self.end_offset),
@@ -160,40 +160,42 @@ impl TopicStats {
     /// Returns the lines below a topic's partitions: its totals, and its consumer groups.
     pub(super) fn summary(&self, topic: &str) -> String {
         let partitions = || self.partitions.values();
-        let mut totals = vec![match partitions().map(PartitionStats::records).sum() {
+
+        let records = match partitions().map(PartitionStats::records).sum() {
             None => "unknown".to_owned(),
             Some(0) => "no records".to_owned(),
             Some(count) => format!("up to {}", pluralize_with_commas(count, "record")),
-        }];
-        totals.extend(
-            partitions()
-                .map(|it| it.size_bytes)
-                .sum::<Option<i64>>()
-                .map(format_size),
-        );
+        };
+        let size_bytes: Option<i64> = partitions().map(|stats| stats.size_bytes).sum();
+
         // `None` sorts first, so one unknown age makes the result unknown.
-        let newest = partitions()
-            .filter(|it| it.records() != Some(0))
-            .map(|it| it.age_ms)
+        let newest_age_ms = partitions()
+            .filter(|stats| stats.records() != Some(0))
+            .map(|stats| stats.age_ms)
             .min()
             .flatten();
-        totals.extend(newest.map(|ms| format!("last write {}", format_age(ms))));
+
+        let mut totals = vec![records];
+        totals.extend(size_bytes.map(format_size));
+        totals.extend(newest_age_ms.map(|ms| format!("last write {}", format_age(ms))));
+
         let groups = match self.groups.as_deref() {
             None => format!(" unknown; run 'ottla lag -t {topic}'"),
             Some([]) => " none found".to_owned(),
             Some(groups) => {
-                let lines = groups.iter().take(MAX_GROUPS).map(|(name, status)| {
-                    format!("\n  {}: {}", printable(name), printable(status))
-                });
+                let mut lines: String = groups
+                    .iter()
+                    .take(MAX_GROUPS)
+                    .map(|(name, status)| format!("\n  {}: {}", printable(name), printable(status)))
+                    .collect();
                 let more = groups.len().saturating_sub(MAX_GROUPS);
+                if more > 0 {
+                    lines += &format!("\n  and {more} more; run 'ottla lag -t {topic}'");
+                }
                 lines
-                    .chain(
-                        (more > 0)
-                            .then(|| format!("\n  and {more} more; run 'ottla lag -t {topic}'")),
-                    )
-                    .collect()
             }
         };
+
         format!("Total: {}\nConsumer groups:{groups}\n", totals.join(", "))
     }
 }

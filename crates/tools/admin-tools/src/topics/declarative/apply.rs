@@ -49,6 +49,7 @@ fn command() -> Command {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.conflict("execute", &["check", "dry-run"])?;
+
     let (path, specs) = match options.value("file")?.unwrap_or_default() {
         "-" => (
             "standard input",
@@ -56,6 +57,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         ),
         path => (path, file::read(path, File::open(path))),
     };
+
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
         connect::with_admin(
             session,
@@ -64,6 +66,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             async |session, admin| apply(session, options, admin, path, &specs).await,
         )
     });
+
     match result {
         Err(error) if options.has("check") => {
             session.report(&error);
@@ -84,16 +87,19 @@ async fn apply(
     let states = session
         .with_progress("Describing topics", cluster::topics(admin, &names))
         .await?;
-    let removes = |spec: &TopicSpec| {
+
+    // The defaults are needed only to show which value a removed override returns to.
+    let removes_override = |spec: &TopicSpec| {
         states
             .get(&spec.name)
             .is_some_and(|state| plan::unlisted_overrides(spec, state).next().is_some())
     };
-    let defaults = if specs.iter().any(removes) {
+    let defaults = if specs.iter().any(removes_override) {
         cluster::defaults(admin).await
     } else {
         BTreeMap::new()
     };
+
     let mut plan: Vec<TopicChange> = specs
         .iter()
         .filter_map(|spec| TopicChange::new(spec, states.get(&spec.name), &defaults))
@@ -104,21 +110,22 @@ async fn apply(
         .filter(|change| change.action == Action::Create)
         .count();
     let altered = plan.len() - created;
+
     let diff: String = plan
         .iter()
         .map(|change| change.diff(session.color()) + "\n")
         .collect();
-    print_text(
-        session,
-        &format!("{diff}{created} to create, {altered} to alter, {unchanged} unchanged."),
-    )?;
+    let summary = format!("{created} to create, {altered} to alter, {unchanged} unchanged.");
+    print_text(session, &format!("{diff}{summary}"))?;
 
+    // The JSON document is printed even if a step fails, so the error is kept until then.
     let mut executed = false;
     let result = async {
         if options.has("check") || plan.is_empty() {
             record_errors(session, path, &mut plan, &BTreeMap::new());
             return anyhow::Ok(plan.is_empty());
         }
+
         let errors = session
             .with_progress("Validating", requests::send(admin, &plan, true))
             .await?;
@@ -127,9 +134,12 @@ async fn apply(
                 .advise("fix the errors above and run it again")
                 .into());
         }
+
         if !confirm(session, options, &plan)? {
+            // A preview is a success, but a declined prompt is not.
             return Ok(!options.has("execute"));
         }
+
         let errors = session
             .with_progress("Applying", requests::send(admin, &plan, false))
             .await?;
@@ -137,6 +147,7 @@ async fn apply(
         requests::committed_changes(&plan)
             .wait_for_brokers(session, admin)
             .await;
+
         if failed > 0 {
             let failure = Failure::new(format!(
                 "{failed} of {} failed",
@@ -146,24 +157,23 @@ async fn apply(
                 .advise("the other changes were applied; run it again to retry")
                 .into());
         }
+
         executed = true;
+        let created = pluralize(created, "topic");
         print_text(
             session,
-            &format!(
-                "Created {} and altered {altered}.",
-                pluralize(created, "topic")
-            ),
+            &format!("Created {created} and altered {altered}."),
         )?;
         Ok(true)
     }
     .await;
+
     if session.format() == Format::Json {
-        let printed = print_json(
-            session,
-            &json!({"changes": plan, "unchanged": unchanged, "executed": executed}),
-        );
+        let document = json!({"changes": plan, "unchanged": unchanged, "executed": executed});
+        let printed = print_json(session, &document);
         flush(session, printed)?;
     }
+
     Ok(if result? {
         Exit::SUCCESS
     } else {
@@ -178,6 +188,7 @@ fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> an
         .filter(|change| change.drops_records())
         .map(|change| change.topic)
         .collect();
+
     if !options.has("execute") {
         if !session.quiet() {
             let yes = if destructive.is_empty() { "" } else { " --yes" };
@@ -187,6 +198,7 @@ fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> an
         }
         return Ok(false);
     }
+
     if destructive.is_empty() || options.has("yes") {
         return Ok(true);
     }
@@ -203,42 +215,43 @@ fn record_errors(
 ) -> usize {
     for change in plan.iter_mut() {
         let spec = change.spec;
+        let unsupported = change
+            .unsupported()
+            .into_iter()
+            .map(|failure| (spec.line, failure));
+
+        // A broker's error is shown at the line of the config that it names, if any.
         let rejected = errors.get(change.topic).map(|error| {
             let message = error.to_string();
+
             // Pick the longest matching name: `delete.retention.ms` also contains `retention.ms`.
             let config = spec
                 .configs()
                 .filter(|(name, _)| message.contains(*name))
                 .max_by_key(|(name, _)| name.len());
             let advice = config.and_then(|(name, _)| similar_config(name));
+            let line = config.map_or(spec.line, |(_, config)| config.line);
+
             // Truncate the message, because the broker echoes the invalid value in full.
             let message = if message.len() > 1000 {
                 excerpt(message)
             } else {
                 message
             };
-            (
-                config.map_or(spec.line, |(_, config)| config.line),
-                Failure {
-                    advice,
-                    ..Failure::new(message)
-                },
-            )
+            let failure = Failure {
+                advice,
+                ..Failure::new(message)
+            };
+            (line, failure)
         });
-        for (line, failure) in change
-            .unsupported()
-            .into_iter()
-            .map(|failure| (spec.line, failure))
-            .chain(rejected)
-        {
-            session.warn(file::with_location(
-                path,
-                line,
-                Failure::new(format!("topic '{}': {failure}", spec.name)),
-            ));
+
+        for (line, failure) in unsupported.chain(rejected) {
+            let with_topic = Failure::new(format!("topic '{}': {failure}", spec.name));
+            session.warn(file::with_location(path, line, with_topic));
             change.errors.push(failure.to_string());
         }
     }
+
     plan.iter()
         .filter(|change| !change.errors.is_empty())
         .count()
@@ -253,8 +266,8 @@ fn print_text(session: &mut Session, text: &str) -> anyhow::Result<()> {
     flush(session, printed.map_err(Into::into))
 }
 
-/// Flushes stdout, treating a broken pipe as an error. Exiting with success, as other tools do,
-/// would hide drift or unapplied changes.
+/// Flushes stdout. After a broken pipe it discards further output and lets the command continue.
+/// Exiting with success at once, as other tools do, would hide drift or unapplied changes.
 fn flush(session: &mut Session, printed: anyhow::Result<()>) -> anyhow::Result<()> {
     match printed.and_then(|()| Ok(session.out.flush()?)) {
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),

@@ -10,7 +10,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use crate::config_values::{Configs, topic_overrides, values};
-use crate::topics::{description, reassignments};
+use crate::topics::description::{TopicDescription, reassignments};
 
 /// Limits the size of a response, which has about 40 configs for each topic.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -43,13 +43,14 @@ pub(super) async fn topics(
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let mut topics = Vec::new();
         for (name, result) in admin.describe_topics(names).await {
-            if !result
-                .as_ref()
-                .is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))
-            {
-                topics.push(result.with_context(|| format!("cannot describe topic '{name}'"))?);
+            match result {
+                Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
+                result => {
+                    topics.push(result.with_context(|| format!("cannot describe topic '{name}'"))?)
+                }
             }
         }
+
         // A partition has extra replicas while it is being reassigned.
         let mut reassignments = reassignments(admin, &topics).await?;
         let resources: Vec<ConfigResource> = topics
@@ -57,13 +58,15 @@ pub(super) async fn topics(
             .map(|topic| ConfigResource::topic(&topic.name))
             .collect();
         let mut configs = admin.describe_configs(&resources, None, false, false).await;
+
         for (topic, resource) in topics.into_iter().zip(resources) {
             let entries = configs
                 .remove(&resource)
                 .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let entries = entries
                 .with_context(|| format!("cannot read the configs of topic '{}'", topic.name))?;
-            let topic = description(topic, Vec::new(), &mut reassignments);
+
+            let topic = TopicDescription::new(topic, Vec::new(), &mut reassignments);
             let state = TopicState {
                 name: topic.topic,
                 partitions: topic.partition_count.try_into()?,
@@ -88,11 +91,13 @@ pub(super) async fn defaults(admin: &Admin) -> Configs {
         .keys()
         .map(resource)
         .collect();
+
     let described = admin.describe_configs(&brokers, None, false, false).await;
     let brokers: Vec<Configs> = described
         .into_values()
         .map(|entries| values(&entries.unwrap_or_default()))
         .collect();
+
     let agreed = config::topic().iter().filter_map(|definition| {
         let first = inherited_value(brokers.first()?, definition.name)?;
         let is_agreed = brokers
@@ -103,20 +108,17 @@ pub(super) async fn defaults(admin: &Admin) -> Configs {
     agreed.collect_map()
 }
 
+/// Returns the value that a topic config inherits from a broker, in the topic config's unit.
 fn inherited_value(broker: &Configs, name: &str) -> Option<String> {
     synonyms::of_topic_config(name)
         .into_iter()
         .find_map(|(synonym, factor)| {
             let value = broker.get(synonym)?;
-            Some(if factor == 1 {
-                value.clone()
-            } else {
-                value
-                    .parse::<i64>()
-                    .ok()?
-                    .saturating_mul(factor)
-                    .max(-1)
-                    .to_string()
-            })
+            if factor == 1 {
+                return Some(value.clone());
+            }
+
+            let number: i64 = value.parse().ok()?;
+            Some(number.saturating_mul(factor).max(-1).to_string())
         })
 }

@@ -35,6 +35,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let all = candidates(session, admin).await?;
         let metadata = admin.cluster().metadata();
         let exists = |name: &str| metadata.topic(name).is_some();
+
         let mut names: Vec<String> = options
             .values("topic")
             .into_iter()
@@ -45,9 +46,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 .await
                 .into());
         }
+
+        // By default, export the topics that belong neither to the brokers nor to a service.
         if names.is_empty() {
             for topic in all.into_iter().filter(|topic| !topic.internal) {
-                // The name alone clears most topics, without a request.
+                // For most topics the name alone shows that no service owns them, which saves a
+                // request.
                 if TopicOwner::from_name(&topic.name, &exists).is_none()
                     || admin.topic_owner(&topic.name).await?.is_none()
                 {
@@ -55,15 +59,18 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 }
             }
         }
+
         let topics = session
             .with_progress("Describing topics", cluster::topics(admin, &names))
             .await?;
+
         let mut topics: Vec<TopicState> = topics.into_values().collect();
         for topic in &mut topics {
             topic
                 .overrides
                 .retain(|name, _| !cluster::is_throttle(name));
         }
+
         let file = BTreeMap::from([("topics", topics)]);
         match session.format() {
             Format::Json => print_json(session, &file)?,

@@ -77,13 +77,16 @@ pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure 
 /// Reads topic specs from `input`. `path` is used in error messages.
 pub(super) fn read(path: &str, input: io::Result<impl Read>) -> Result<Vec<TopicSpec>, Failure> {
     let mut bytes = Vec::new();
-    let read = input.and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| Failure::new(format!("cannot read {path}: {error}")))? > MAX_BYTES {
+    let length = input
+        .and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| Failure::new(format!("cannot read {path}: {error}")))?;
+    if length > MAX_BYTES {
         return Err(
             Failure::new(format!("{path} is larger than {} MiB", MAX_BYTES >> 20))
                 .advise("split it into several files"),
         );
     }
+
     parse(path, &text::decode(&bytes))
 }
 
@@ -91,6 +94,7 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
     if text.trim().is_empty() {
         return Err(Failure::new(format!("{path} is empty")).advise(SEE_HELP));
     }
+
     let options = serde_saphyr::options! {
         // JSON quotes all strings, so an unquoted null is never a name.
         null_as_string: !text.trim_start().starts_with('{'),
@@ -106,6 +110,7 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
             enforce_alias_anchor_ratio: false,
         },
     };
+
     let file: RawFile = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let message = excerpt(match &*UserMessageFormatter.format_message(&error) {
             "expected mapping start" => {
@@ -115,25 +120,17 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
             "expected string scalar" => "expected a single value, such as 7d or \"compact,delete\"",
             other => other,
         });
-        with_location(
-            path,
-            error.location().map_or(1, |location| location.line()),
-            Failure::new(message).advise(SEE_HELP),
-        )
+        let line = error.location().map_or(1, |location| location.line());
+        with_location(path, line, Failure::new(message).advise(SEE_HELP))
     })?;
+
     let mut lines = HashMap::new();
     let mut topics = Vec::new();
     for raw in file.topics {
         let topic = validate(path, raw)?;
         if let Some(first) = lines.insert(topic.name.clone(), topic.line) {
-            return Err(with_location(
-                path,
-                topic.line,
-                Failure::new(format!(
-                    "topic '{}' is already defined on line {first}",
-                    topic.name
-                )),
-            ));
+            let message = format!("topic '{}' is already defined on line {first}", topic.name);
+            return Err(with_location(path, topic.line, Failure::new(message)));
         }
         topics.push(topic);
     }
@@ -141,7 +138,9 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
 }
 
 fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
-    let (name, line) = (raw.name.value, raw.name.referenced.line());
+    let name = raw.name.value;
+    let line = raw.name.referenced.line();
+
     if topic_name::validate(&name).is_err() {
         let failure = Failure::new(format!("invalid topic name '{}'", excerpt(&name)));
         return Err(with_location(
@@ -150,6 +149,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
             failure.advise("use 1 to 249 letters, digits, '.', '_' or '-'"),
         ));
     }
+
     if matches!(raw.configs, Some(None)) {
         let failure = Failure::new(format!("'configs' of topic '{name}' has no value"));
         return Err(with_location(
@@ -160,6 +160,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
             ),
         ));
     }
+
     let config = |(name, value): (String, Spanned<Option<String>>)| {
         let line = value.defined.line();
         let missing = || {
@@ -174,6 +175,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
             .map(|value| (name, ConfigSpec { value, line }))
             .map_err(|failure| with_location(path, line, failure))
     };
+
     Ok(TopicSpec {
         name,
         line,
@@ -199,17 +201,19 @@ fn parse_positive<T: FromStr + Copy + Into<i32>>(
     text: &Spanned<String>,
     max: T,
 ) -> Result<T, Failure> {
-    text.value
-        .trim()
-        .parse()
-        .ok()
-        .filter(|&number: &T| number.into() > 0)
-        .ok_or_else(|| {
-            let message = format!(
-                "{key} must be an integer from 1 to {}, not '{}'",
-                max.into(),
-                excerpt(&text.value)
-            );
-            with_location(path, text.defined.line(), Failure::new(message))
-        })
+    let parsed = text.value.trim().parse::<T>().ok();
+    if let Some(number) = parsed.filter(|&number| number.into() > 0) {
+        return Ok(number);
+    }
+
+    let message = format!(
+        "{key} must be an integer from 1 to {}, not '{}'",
+        max.into(),
+        excerpt(&text.value)
+    );
+    Err(with_location(
+        path,
+        text.defined.line(),
+        Failure::new(message),
+    ))
 }

@@ -96,6 +96,7 @@ fn config_changes<'a>(
         .into_iter()
         .flat_map(|state| unlisted_overrides(spec, state))
         .map(|name| (name, None));
+
     let mut changes = BTreeMap::new();
     for (name, to) in listed.chain(removed) {
         let from = state
@@ -107,9 +108,12 @@ fn config_changes<'a>(
             (Some(_), None) => defaults.get(name).map(String::as_str),
             (None, _) => effective(name),
         };
-        let (old, new) = (from.or(default), to.or(default));
+
+        let old = from.or(default);
+        let new = to.or(default);
         let drops_records =
             state.is_some() && old != new && data_loss_warning(name, old, new).is_some();
+
         changes.insert(
             name.as_str(),
             ConfigChange {
@@ -120,6 +124,8 @@ fn config_changes<'a>(
             },
         );
     }
+
+    // A config deletes no records if the resulting cleanup policy ignores it.
     let policy = changes
         .get("cleanup.policy")
         .map_or(effective("cleanup.policy"), |change| {
@@ -137,10 +143,10 @@ impl<T: Copy + PartialEq + Display> Change<T> {
     }
 
     fn line(self, key: &str) -> String {
-        self.from.map_or_else(
-            || format!("{key}: {}", self.to),
-            |from| format!("{key}: {from} -> {}", self.to),
-        )
+        match self.from {
+            Some(from) => format!("{key}: {from} -> {}", self.to),
+            None => format!("{key}: {}", self.to),
+        }
     }
 }
 
@@ -162,6 +168,7 @@ impl<'a> TopicChange<'a> {
         } else {
             Action::Create
         };
+
         let differs = state.is_none()
             || partitions.is_some()
             || replication_factor.is_some()
@@ -184,6 +191,7 @@ impl<'a> TopicChange<'a> {
     /// Returns an error for each difference that `apply` cannot resolve.
     pub(super) fn unsupported(&self) -> Vec<Failure> {
         let mut failures = Vec::new();
+
         if let Some(Change {
             from: Some(from),
             to,
@@ -198,6 +206,7 @@ impl<'a> TopicChange<'a> {
                     .advise(advice),
             );
         }
+
         if let Some(Change {
             from: Some(from),
             to,
@@ -215,6 +224,7 @@ impl<'a> TopicChange<'a> {
                 .advise(advice),
             );
         }
+
         failures
     }
 
@@ -223,6 +233,7 @@ impl<'a> TopicChange<'a> {
             Action::Create => paint(&format!("+ {}", self.topic), Tone::Good, color),
             Action::Alter => paint(&format!("~ {}", self.topic), Tone::Warning, color),
         }];
+
         if let Some(change) = self.partitions {
             let note = if change.from.is_some_and(|from| from < change.to) {
                 "  # keys will map to different partitions"
@@ -235,6 +246,7 @@ impl<'a> TopicChange<'a> {
             self.replication_factor
                 .map(|change| change.line("replicationFactor")),
         );
+
         for (name, change) in &self.configs {
             let readable = |value: &str| {
                 units::format_with_unit(name, value).unwrap_or_else(|| value.to_owned())
@@ -252,19 +264,14 @@ impl<'a> TopicChange<'a> {
             } else {
                 format!("{name}: {from} -> {to}")
             };
-            lines.push(
-                printable(&line)
-                    + &paint(
-                        if change.drops_records {
-                            "  # may delete records"
-                        } else {
-                            ""
-                        },
-                        Tone::Bad,
-                        color,
-                    ),
-            );
+            let note = if change.drops_records {
+                "  # may delete records"
+            } else {
+                ""
+            };
+            lines.push(printable(&line) + &paint(note, Tone::Bad, color));
         }
+
         lines.join("\n    ")
     }
 }

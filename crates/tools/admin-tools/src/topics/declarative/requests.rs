@@ -22,10 +22,12 @@ pub(super) fn batches<T>(
     items: impl IntoIterator<Item = T>,
     records: impl Fn(&T) -> usize,
 ) -> Vec<Vec<T>> {
-    let (mut batches, mut total) = (Vec::<Vec<T>>::new(), 0);
+    let mut batches: Vec<Vec<T>> = Vec::new();
+    let mut total = 0;
     for item in items {
         let needed = records(&item);
         total += needed;
+
         match batches.last_mut() {
             Some(batch) if total <= RECORDS_PER_REQUEST => batch.push(item),
             _ => {
@@ -37,9 +39,11 @@ pub(super) fn batches<T>(
     batches
 }
 
+/// Returns the number of metadata records of a new topic: its own, and one for each partition and
+/// config.
 pub(super) fn records_to_create(spec: &TopicSpec, default_partitions: i32) -> usize {
-    1 + spec.partitions.unwrap_or(default_partitions).unsigned_abs() as usize
-        + spec.configs().count()
+    let partitions = spec.partitions.unwrap_or(default_partitions);
+    1 + partitions.unsigned_abs() as usize + spec.configs().count()
 }
 
 #[derive(Clone, Copy)]
@@ -95,13 +99,11 @@ impl Step {
             }
             Step::CreatePartitions => {
                 let counts = batch.iter().filter_map(|change| {
-                    Some((
-                        change.topic.to_owned(),
-                        NewPartitions {
-                            total_count: change.partitions?.to,
-                            assignments: None,
-                        },
-                    ))
+                    let partitions = NewPartitions {
+                        total_count: change.partitions?.to,
+                        assignments: None,
+                    };
+                    Some((change.topic.to_owned(), partitions))
                 });
                 admin
                     .create_partitions(&counts.collect_map(), validate_only)
@@ -149,6 +151,7 @@ pub(super) fn committed_changes(plan: &[TopicChange<'_>]) -> CommittedChanges {
             change.topic.to_owned(),
             ExpectedTopic::MinPartitions(partitions),
         );
+
         // A new topic appears together with its configs.
         if Step::AlterConfigs.records(change) > 0 {
             committed
@@ -164,6 +167,7 @@ async fn default_partitions(admin: &Admin, plan: &[TopicChange<'_>]) -> Option<i
     let change = plan
         .iter()
         .find(|change| change.action == Action::Create && change.partitions.is_none())?;
+
     admin
         .create_topics(&[new_topic(change.spec)], true)
         .await
@@ -180,6 +184,7 @@ pub(super) async fn send(
     validate_only: bool,
 ) -> Result<BTreeMap<String, ClientError>, ClientError> {
     let default_partitions = default_partitions(admin, plan).await.unwrap_or(100);
+
     let mut errors = BTreeMap::new();
     for step in [
         Step::CreateTopics { default_partitions },
@@ -190,17 +195,19 @@ pub(super) async fn send(
             .iter()
             .filter(|change| step.records(change) > 0 && !errors.contains_key(change.topic));
         for mut batch in batches(pending, |change| step.records(change)) {
+            // Repeat the request for the topics that the controller throttles.
             let mut attempts = admin.cluster().attempts("apply");
             loop {
-                let (sent, mut results) =
-                    (batch.len(), step.send(admin, &batch, validate_only).await);
+                let sent = batch.len();
+                let mut results = step.send(admin, &batch, validate_only).await;
+
                 for change in std::mem::take(&mut batch) {
                     match results.remove(change.topic).and_then(Result::err) {
                         Some(error) if error.is(ErrorCode::ThrottlingQuotaExceeded) => {
                             batch.push(change)
                         }
                         Some(error @ ClientError::Api(_)) => {
-                            drop(errors.insert(change.topic.to_owned(), error))
+                            errors.insert(change.topic.to_owned(), error);
                         }
                         Some(error) => return Err(error),
                         None => {}
@@ -209,6 +216,7 @@ pub(super) async fn send(
                 if batch.is_empty() {
                     break;
                 }
+
                 // Throttling may cause timeouts, so retry as long as there is progress.
                 if batch.len() < sent {
                     attempts = admin.cluster().attempts("apply");
@@ -219,5 +227,6 @@ pub(super) async fn send(
             }
         }
     }
+
     Ok(errors)
 }

@@ -22,6 +22,7 @@ pub fn read_topics_file(
     let specs = file::read(&name, File::open(path))
         .and_then(|specs| check_configs(&name, &specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
+
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
     Ok(batches
         .iter()
@@ -32,10 +33,10 @@ pub fn read_topics_file(
 /// Validates configs locally. `apply` leaves this to the cluster, which may know newer configs.
 fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
     for (name, spec) in specs.iter().flat_map(TopicSpec::configs) {
-        let failure = match config::topic()
+        let parsed = config::topic()
             .get(name)
-            .map(|definition| definition.parse(&spec.value))
-        {
+            .map(|definition| definition.parse(&spec.value));
+        let failure = match parsed {
             Some(Ok(_)) => continue,
             Some(Err(error)) => Failure::new(excerpt(error.to_string())),
             None => Failure {
@@ -43,17 +44,19 @@ fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
                 ..Failure::new(format!("Unknown topic config name: {}", excerpt(name)))
             },
         };
+
         return Err(file::with_location(path, spec.line, failure));
     }
     Ok(())
 }
 
 fn to_creatable_topic(spec: &TopicSpec) -> CreatableTopic {
-    let configs = spec.configs().map(|(name, it)| CreatableTopicConfig {
+    let configs = spec.configs().map(|(name, config)| CreatableTopicConfig {
         name: name.clone(),
-        value: Some(it.value.clone()),
+        value: Some(config.value.clone()),
         ..Default::default()
     });
+
     CreatableTopic {
         name: spec.name.clone(),
         num_partitions: spec.partitions.unwrap_or(-1),

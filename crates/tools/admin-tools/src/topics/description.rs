@@ -1,67 +1,62 @@
-//! The output of `kafka-topics --describe` and `--list`: Kafka's lines, tables and JSON.
+//! A described topic, the filters of `--describe`, and its output: Kafka's lines, tables and JSON.
 //!
 //! Source: `TopicCommand.TopicDescription`, `TopicCommand.PartitionDescription`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, number, paint, printable, text};
+use ottla_cli::output::{Table, TableCell, Tone, number, paint, printable, text};
+use ottla_client::admin::{self, Admin, ConfigEntry};
+use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::options::Filters;
+use super::Filters;
 use super::stats::{self, TopicStats};
 
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct TopicListing {
-    pub(super) topic: String,
-    pub(super) topic_id: Option<String>,
-    pub(super) partition_count: usize,
-    pub(super) replication_factor: usize,
-    pub(super) internal: bool,
-}
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct TopicDescription {
     pub(super) topic: String,
     /// `None` if the brokers predate topic ids.
-    pub(super) topic_id: Option<String>,
+    topic_id: Option<String>,
     pub(super) partition_count: usize,
     pub(super) replication_factor: usize,
     /// Configs that differ from the default, in the broker's order.
     #[serde(serialize_with = "as_map")]
     pub(super) configs: Vec<(String, String)>,
     #[serde(skip)]
-    pub(super) min_insync_replicas: usize,
+    min_insync_replicas: usize,
     #[serde(skip)]
     pub(super) stats: Option<TopicStats>,
-    pub(super) partitions: Vec<PartitionDescription>,
+    partitions: Vec<PartitionDescription>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct PartitionDescription {
-    pub(super) partition: i32,
-    pub(super) leader: Option<i32>,
-    pub(super) replicas: Vec<i32>,
-    pub(super) isr: Vec<i32>,
+struct PartitionDescription {
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    isr: Vec<i32>,
     /// Set while the partition is being reassigned.
     #[serde(flatten)]
-    pub(super) reassignment: Option<Reassignment>,
+    reassignment: Option<Reassignment>,
     /// The eligible leader replicas, or `None` if the brokers do not support ELR.
-    pub(super) elr: Option<Vec<i32>>,
-    pub(super) last_known_elr: Option<Vec<i32>>,
+    elr: Option<Vec<i32>>,
+    last_known_elr: Option<Vec<i32>>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Reassignment {
     #[serde(skip)]
-    pub(super) replicas: Vec<i32>,
-    pub(super) adding_replicas: Vec<i32>,
-    pub(super) removing_replicas: Vec<i32>,
+    replicas: Vec<i32>,
+    adding_replicas: Vec<i32>,
+    removing_replicas: Vec<i32>,
 }
 
 fn as_map<S: serde::Serializer>(
@@ -75,21 +70,72 @@ fn as_map<S: serde::Serializer>(
         .serialize(serializer)
 }
 
+impl TopicDescription {
+    /// Combines a topic with its configs, and takes its partitions' entries from `reassignments`.
+    pub(super) fn new(
+        topic: admin::TopicDescription,
+        entries: Vec<ConfigEntry>,
+        reassignments: &mut BTreeMap<TopicPartition, Reassignment>,
+    ) -> TopicDescription {
+        let min_insync_replicas = entries
+            .iter()
+            .find(|entry| entry.name == MIN_INSYNC_REPLICAS)
+            .and_then(|entry| entry.value.as_deref()?.parse().ok())
+            .unwrap_or(1);
+        let configs = entries
+            .into_iter()
+            .filter(|entry| !entry.is_default())
+            // Kafka's tool prints "null" for a sensitive value.
+            .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned())))
+            .collect();
+
+        let partitions: Vec<PartitionDescription> = topic
+            .partitions
+            .into_iter()
+            .map(|info| PartitionDescription {
+                partition: info.partition,
+                leader: info.leader,
+                replicas: info.replicas,
+                isr: info.isr,
+                reassignment: reassignments
+                    .remove(&TopicPartition::new(&topic.name, info.partition)),
+                elr: info.elr,
+                last_known_elr: info.last_known_elr,
+            })
+            .collect();
+
+        TopicDescription {
+            topic: topic.name,
+            topic_id: (!topic.topic_id.is_zero()).then(|| topic.topic_id.to_string()),
+            partition_count: partitions.len(),
+            replication_factor: partitions
+                .first()
+                .map_or(0, PartitionDescription::replication_factor),
+            configs,
+            min_insync_replicas,
+            stats: None,
+            partitions,
+        }
+    }
+}
+
 impl PartitionDescription {
     /// Returns the target number of replicas, ignoring the extra ones during a reassignment.
-    pub(super) fn replication_factor(&self) -> usize {
-        match &self.reassignment {
-            Some(moving)
-                if self.replicas.iter().any(|id| {
-                    moving.adding_replicas.contains(id) || moving.removing_replicas.contains(id)
-                }) =>
-            {
-                moving
-                    .replicas
-                    .len()
-                    .saturating_sub(moving.adding_replicas.len())
-            }
-            _ => self.replicas.len(),
+    fn replication_factor(&self) -> usize {
+        let Some(reassignment) = &self.reassignment else {
+            return self.replicas.len();
+        };
+        let Reassignment {
+            replicas,
+            adding_replicas,
+            removing_replicas,
+        } = reassignment;
+
+        let is_moving = |id: &i32| adding_replicas.contains(id) || removing_replicas.contains(id);
+        if self.replicas.iter().any(is_moving) {
+            replicas.len().saturating_sub(adding_replicas.len())
+        } else {
+            self.replicas.len()
         }
     }
 
@@ -134,6 +180,7 @@ pub(super) fn filter(
                 topic.partitions.clear();
                 return (!topic.configs.is_empty()).then_some(topic);
             }
+
             let min_insync_replicas = topic.min_insync_replicas;
             topic
                 .partitions
@@ -143,20 +190,44 @@ pub(super) fn filter(
         .collect()
 }
 
-fn format_ids(ids: &[i32]) -> String {
-    ids.iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-fn configs(topic: &TopicDescription) -> String {
-    topic
-        .configs
+/// Returns the ongoing reassignments, or none if the request is unsupported or denied.
+pub(super) async fn reassignments(
+    admin: &Admin,
+    topics: &[admin::TopicDescription],
+) -> Result<BTreeMap<TopicPartition, Reassignment>, ClientError> {
+    let partitions: Vec<TopicPartition> = topics
         .iter()
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect::<Vec<_>>()
-        .join(",")
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|partition| TopicPartition::new(topic.name.clone(), partition.partition))
+        })
+        .collect();
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let ongoing = match admin.list_partition_reassignments(Some(&partitions)).await {
+        Ok(ongoing) => ongoing,
+        Err(error)
+            if error.is_unsupported_version()
+                || error.is(ErrorCode::ClusterAuthorizationFailed) =>
+        {
+            BTreeMap::new()
+        }
+        Err(error) => return Err(error),
+    };
+
+    let reassignments = ongoing.into_iter().map(|(partition, ongoing)| {
+        let reassignment = Reassignment {
+            replicas: ongoing.replicas,
+            adding_replicas: ongoing.adding_replicas,
+            removing_replicas: ongoing.removing_replicas,
+        };
+        (partition, reassignment)
+    });
+    Ok(reassignments.collect_map())
 }
 
 /// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.
@@ -164,60 +235,148 @@ pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> St
     let mut lines = String::new();
     for topic in topics {
         if !filters.has_partition_filter() {
-            let id = topic
-                .topic_id
-                .as_ref()
-                .map(|id| format!("\tTopicId: {id}"))
-                .unwrap_or_default();
-            let (name, count, factor) = (
-                &topic.topic,
-                topic.partition_count,
-                topic.replication_factor,
-            );
-            let configs = configs(topic);
+            let configs: Vec<String> = topic
+                .configs
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect();
+
+            let _ = write!(lines, "Topic: {}", topic.topic);
+            if let Some(id) = &topic.topic_id {
+                let _ = write!(lines, "\tTopicId: {id}");
+            }
             let _ = writeln!(
                 lines,
-                "Topic: {name}{id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: \
-                 {configs}"
+                "\tPartitionCount: {}\tReplicationFactor: {}\tConfigs: {}",
+                topic.partition_count,
+                topic.replication_factor,
+                configs.join(",")
             );
         }
+
         for partition in &topic.partitions {
-            let leader = partition
-                .leader
-                .map_or_else(|| "none".to_owned(), |id| id.to_string());
             let _ = write!(
                 lines,
-                "\tTopic: {}\tPartition: {}\tLeader: {leader}",
-                topic.topic, partition.partition
-            );
-            let _ = write!(
-                lines,
-                "\tReplicas: {}\tIsr: {}",
+                "\tTopic: {}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}",
+                topic.topic,
+                partition.partition,
+                format_leader(partition),
                 format_ids(&partition.replicas),
                 format_ids(&partition.isr)
             );
-            if let Some(moving) = &partition.reassignment {
-                let (adding, removing) = (
-                    format_ids(&moving.adding_replicas),
-                    format_ids(&moving.removing_replicas),
-                );
+
+            if let Some(reassignment) = &partition.reassignment {
+                let adding = format_ids(&reassignment.adding_replicas);
+                let removing = format_ids(&reassignment.removing_replicas);
                 let _ = write!(
                     lines,
                     "\tAdding Replicas: {adding}\tRemoving Replicas: {removing}"
                 );
             }
-            let known = |list: &Option<Vec<i32>>| {
-                list.as_deref().map_or_else(|| "N/A".to_owned(), format_ids)
-            };
-            let _ = writeln!(
-                lines,
-                "\tElr: {}\tLastKnownElr: {}",
-                known(&partition.elr),
-                known(&partition.last_known_elr)
-            );
+
+            let if_known = |ids: Option<&[i32]>| ids.map_or_else(|| "N/A".to_owned(), format_ids);
+            let elr = if_known(partition.elr.as_deref());
+            let last_known_elr = if_known(partition.last_known_elr.as_deref());
+            let _ = writeln!(lines, "\tElr: {elr}\tLastKnownElr: {last_known_elr}");
         }
     }
     lines
+}
+
+/// Returns a heading, the configs and a table of the partitions for each topic.
+pub(super) fn format_table(
+    topics: &[TopicDescription],
+    width: Option<usize>,
+    color: bool,
+) -> String {
+    let mut drawn = String::new();
+    for (at, topic) in topics.iter().enumerate() {
+        if at > 0 {
+            drawn.push('\n');
+        }
+
+        let _ = writeln!(drawn, "{}", heading(topic, width, color));
+        for (key, value) in &topic.configs {
+            let _ = writeln!(drawn, "  {key}={}", printable(value));
+        }
+        if topic.partitions.is_empty() {
+            continue;
+        }
+
+        let shows_elr = topic
+            .partitions
+            .iter()
+            .any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
+
+        let mut columns = vec![
+            number("PARTITION").or("PART"),
+            number("LEADER"),
+            text("REPLICAS"),
+            text("ISR"),
+        ];
+        if shows_elr {
+            columns.push(text("ELR"));
+        }
+        if topic.stats.is_some() {
+            columns.extend(stats::COLUMNS);
+        }
+        columns.push(text("STATE"));
+
+        let mut table = Table::new(columns);
+        for partition in &topic.partitions {
+            let mut cells: Vec<TableCell> = vec![
+                partition.partition.into(),
+                format_leader(partition).into(),
+                format_ids(&partition.replicas).into(),
+                format_ids(&partition.isr).into(),
+            ];
+            if shows_elr {
+                let elr = partition.elr.as_deref().unwrap_or_default();
+                cells.push(format_ids(elr).into());
+            }
+            if let Some(stats) = &topic.stats {
+                let stats = stats.partitions.get(&partition.partition).copied();
+                cells.extend(stats.unwrap_or_default().cells());
+            }
+            cells.push(state(partition, topic.min_insync_replicas));
+
+            table.row(cells);
+        }
+
+        drawn.push_str(&table.render(width, color));
+        if let Some(stats) = &topic.stats {
+            drawn.push_str(&stats.summary(&topic.topic));
+        }
+    }
+    drawn
+}
+
+/// Returns a heading such as `orders: 3 partitions, replication factor 1, id …`, wrapped to the
+/// terminal's width. The name is never truncated, because it may appear in full only here.
+fn heading(topic: &TopicDescription, width: Option<usize>, color: bool) -> String {
+    let partitions = if topic.partition_count == 1 {
+        "partition"
+    } else {
+        "partitions"
+    };
+    let mut parts = vec![
+        format!("{} {partitions}", topic.partition_count),
+        format!("replication factor {}", topic.replication_factor),
+    ];
+    parts.extend(topic.topic_id.as_ref().map(|id| format!("id {id}")));
+
+    let mut heading = paint(&topic.topic, Tone::Strong, color) + ":";
+    let mut used = topic.topic.len() + 1;
+    for (at, part) in parts.iter().enumerate() {
+        let comma = if at + 1 < parts.len() { "," } else { "" };
+        used += 1 + part.len() + comma.len();
+        if width.is_some_and(|width| used > width) {
+            heading.push_str("\n ");
+            used = 2 + part.len() + comma.len();
+        }
+        heading = heading + " " + part + comma;
+    }
+    heading
 }
 
 /// Returns a short status label for a partition.
@@ -235,127 +394,17 @@ fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableC
     }
 }
 
-/// Returns a heading such as `orders: 3 partitions, replication factor 1, id …`, wrapped to the
-/// terminal's width. The name is never truncated, because it may appear in full only here.
-fn heading(topic: &TopicDescription, width: Option<usize>, color: bool) -> String {
-    let partitions = if topic.partition_count == 1 {
-        "partition"
-    } else {
-        "partitions"
-    };
-    let mut parts = vec![
-        format!("{} {partitions}", topic.partition_count),
-        format!("replication factor {}", topic.replication_factor),
-    ];
-    parts.extend(topic.topic_id.as_ref().map(|id| format!("id {id}")));
-    let mut heading = paint(&topic.topic, Tone::Strong, color) + ":";
-    let mut used = topic.topic.len() + 1;
-    for (at, part) in parts.iter().enumerate() {
-        let comma = if at + 1 < parts.len() { "," } else { "" };
-        used += 1 + part.len() + comma.len();
-        if width.is_some_and(|width| used > width) {
-            heading.push_str("\n ");
-            used = 2 + part.len() + comma.len();
-        }
-        heading = heading + " " + part + comma;
-    }
-    heading
+fn format_leader(partition: &PartitionDescription) -> String {
+    partition
+        .leader
+        .map_or_else(|| "none".to_owned(), |id| id.to_string())
 }
 
-/// Returns a heading, the configs and a table of the partitions for each topic.
-pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bool) -> String {
-    let mut drawn = String::new();
-    for (at, topic) in topics.iter().enumerate() {
-        if at > 0 {
-            drawn.push('\n');
-        }
-        let _ = writeln!(drawn, "{}", heading(topic, width, color));
-        for (key, value) in &topic.configs {
-            let _ = writeln!(drawn, "  {key}={}", printable(value));
-        }
-        if topic.partitions.is_empty() {
-            continue;
-        }
-        let shows_elr = topic
-            .partitions
-            .iter()
-            .any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
-        let mut columns = vec![
-            number("PARTITION").or("PART"),
-            number("LEADER"),
-            text("REPLICAS"),
-            text("ISR"),
-        ];
-        if shows_elr {
-            columns.push(text("ELR"));
-        }
-        columns.extend(topic.stats.iter().flat_map(|_| stats::COLUMNS));
-        columns.push(text("STATE"));
-        let mut table = Table::new(columns);
-        for partition in &topic.partitions {
-            let mut cells: Vec<TableCell> = vec![
-                partition.partition.into(),
-                partition
-                    .leader
-                    .map_or_else(|| "none".to_owned(), |id| id.to_string())
-                    .into(),
-                format_ids(&partition.replicas).into(),
-                format_ids(&partition.isr).into(),
-            ];
-            if shows_elr {
-                cells.push(
-                    partition
-                        .elr
-                        .as_deref()
-                        .map(format_ids)
-                        .unwrap_or_default()
-                        .into(),
-                );
-            }
-            if let Some(stats) = &topic.stats {
-                cells.extend(
-                    stats
-                        .partitions
-                        .get(&partition.partition)
-                        .copied()
-                        .unwrap_or_default()
-                        .cells(),
-                );
-            }
-            cells.push(state(partition, topic.min_insync_replicas));
-            table.row(cells);
-        }
-        drawn.push_str(&table.render(width, color));
-        drawn.extend(
-            topic
-                .stats
-                .as_ref()
-                .map(|stats| stats.summary(&topic.topic)),
-        );
-    }
-    drawn
-}
-
-/// Returns the `--list` table, with `title` as the name column's header.
-pub(super) fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
-    let mut table = Table::new([
-        text(title).cut(Elide::Middle),
-        number("PARTITIONS").or("PARTS"),
-        number("REPLICAS").or("REPL"),
-    ]);
-    for topic in topics {
-        let tone = if topic.internal {
-            Tone::Quiet
-        } else {
-            Tone::Normal
-        };
-        table.row([
-            TableCell::with_tone(&topic.topic, tone),
-            topic.partition_count.into(),
-            topic.replication_factor.into(),
-        ]);
-    }
-    table
+fn format_ids(ids: &[i32]) -> String {
+    ids.iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]
@@ -498,7 +547,7 @@ mod tests {
     #[test]
     fn table_shows_partition_problems() {
         assert_eq!(
-            table(&[topic()], None, false),
+            format_table(&[topic()], None, false),
             "t: 3 partitions, replication factor 2, id abc\n\
              \x20 min.insync.replicas=2\n\
              \x20 a=b\n\
