@@ -99,39 +99,44 @@ pub fn command(name: &'static str, about: &'static str) -> Command {
 
 /// Adds the flags that every tool has. They come last in the help.
 pub fn with_general_args(mut command: Command) -> Command {
-    if command
-        .get_arguments()
-        .any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list"))
-    {
+    let has_any = |command: &Command, ids: &[&str]| {
+        command
+            .get_arguments()
+            .any(|arg| ids.contains(&arg.get_id().as_str()))
+    };
+
+    let connects_to_brokers = has_any(&command, &["bootstrap-server", "broker-list"]);
+    if connects_to_brokers {
         command = command.arg(connection::connect_to());
     }
+
     // Every tool that connects to a broker or registry also accepts `--profile`.
-    let connects = command.get_arguments().any(|arg| {
-        matches!(
-            arg.get_id().as_str(),
-            "bootstrap-server" | "broker-list" | "schema-registry"
-        )
-    });
+    let connects = connects_to_brokers || has_any(&command, &["schema-registry"]);
     if connects {
         let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the \
                     current profile]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
     }
+
     // Skip tools where `--timeout` already exists or abbreviates `--timeout-ms`.
-    if !command.get_arguments().any(|arg| {
-        arg.get_long()
-            .is_some_and(|long| long.starts_with("timeout"))
-    }) {
-        command = command.arg(match connects {
-            true => wait_limit(
+    let has_timeout = command
+        .get_arguments()
+        .filter_map(Arg::get_long)
+        .any(|long| long.starts_with("timeout"));
+    if !has_timeout {
+        let timeout = if connects {
+            wait_limit(
                 "Timeout for connecting and for each request. Takes milliseconds or a duration \
                  such as 5s. The default is 60s in most tools",
             )
-            .help_heading("Connection"),
-            false => wait_limit("Ignored, because this command does not wait for a cluster")
-                .help_heading("General"),
-        });
+            .help_heading("Connection")
+        } else {
+            wait_limit("Ignored, because this command does not wait for a cluster")
+                .help_heading("General")
+        };
+        command = command.arg(timeout);
     }
+
     command.next_help_heading("General").args([
         Arg::new("output")
             .long("output")
@@ -223,20 +228,11 @@ enum Arity {
 }
 
 fn arity(arg: &Arg) -> Arity {
-    if !arg.get_action().takes_values() {
-        Arity::Nothing
-    } else if arg
-        .get_num_args()
-        .is_some_and(|range| range.min_values() == 0)
-    {
-        Arity::Optional
-    } else if arg
-        .get_num_args()
-        .is_some_and(|range| range.max_values() > 1)
-    {
-        Arity::Values
-    } else {
-        Arity::Value
+    match arg.get_num_args() {
+        _ if !arg.get_action().takes_values() => Arity::Nothing,
+        Some(range) if range.min_values() == 0 => Arity::Optional,
+        Some(range) if range.max_values() > 1 => Arity::Values,
+        _ => Arity::Value,
     }
 }
 
@@ -289,6 +285,7 @@ impl Options {
         if !strict {
             connection::expand(&command, &mut rewritten.words);
         }
+
         Options::from_rewritten(command, rewritten, args, strict)?.check_mappings()
     }
 
@@ -322,39 +319,38 @@ impl Options {
         args: &[String],
         strict: bool,
     ) -> Result<Options, Usage> {
-        let name = command.get_name().to_owned();
-        let long = |word: &String| {
-            word.trim_start_matches('-')
-                .split('=')
-                .next()
-                .unwrap_or_default()
-                .to_owned()
-        };
-        let renamed = command
+        let longs = command
             .get_arguments()
-            .filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())));
-        let longs = renamed.filter(|(id, long)| id != long).collect();
+            .filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())))
+            .filter(|(id, long)| id != long)
+            .collect();
+
+        let flag_name = |word: &String| {
+            let name = word.trim_start_matches('-').split('=').next();
+            name.unwrap_or_default().to_owned()
+        };
         let leading = rewritten
             .words
             .iter()
             .take(rewritten.before_stray)
-            .map(long)
+            .map(flag_name)
             .collect();
+
         let given = rewritten.words.clone();
+        let program = command.get_name().to_owned();
         let matches = command
-            .try_get_matches_from(std::iter::once(name).chain(rewritten.words))
+            .try_get_matches_from(std::iter::once(program).chain(rewritten.words))
             .map_err(|error| to_usage_error(&error, strict))?;
-        let (typed, stray, notices) = (args.to_vec(), rewritten.stray, rewritten.notices);
-        let stray_after = rewritten.stray_after;
+
         Ok(Options {
             matches,
-            stray,
-            stray_after,
+            stray: rewritten.stray,
+            stray_after: rewritten.stray_after,
             leading,
-            notices,
+            notices: rewritten.notices,
             longs,
             in_kafkas_words: strict,
-            typed,
+            typed: args.to_vec(),
             given,
             is_short: false,
         })
@@ -443,6 +439,7 @@ impl Options {
         match self.values(name)[..] {
             [] => Ok(None),
             [value] => Ok(Some(value)),
+            // The usual message would show the values, which are secrets here.
             _ if (is_secret(name) || name == "schema-registry-user") && !self.in_kafkas_words => {
                 Err(Usage(format!("--{name} takes one value")))
             }
@@ -474,25 +471,21 @@ impl Options {
 
     /// Returns the value of `--profile`, which only tools that connect to a cluster have.
     pub fn profile(&self) -> Option<&str> {
-        self.matches
-            .try_get_many::<String>("profile")
-            .ok()
-            .flatten()?
-            .next_back()
-            .map(String::as_str)
+        self.last_if_defined("profile")
+    }
+
+    /// Returns the last value of a flag, or `None` if this tool does not define the flag.
+    fn last_if_defined(&self, id: &str) -> Option<&str> {
+        let mut values = self.matches.try_get_many::<String>(id).ok()??;
+        values.next_back().map(String::as_str)
     }
 
     /// Returns the `--timeout` value (see [`wait_limit`]).
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
-        let Some(text) = self
-            .matches
-            .try_get_many::<String>(TIMEOUT_ARG_ID)
-            .ok()
-            .flatten()
-            .and_then(Iterator::last)
-        else {
+        let Some(text) = self.last_if_defined(TIMEOUT_ARG_ID) else {
             return Ok(None);
         };
+
         let millis: u64 = text.parse().map_err(|_| {
             Usage(format!(
                 "--timeout takes a duration such as 5s, or milliseconds, not '{text}'"
@@ -526,6 +519,7 @@ impl Options {
         if self.has(name) {
             return Ok(());
         }
+
         // The user typed the name without its flag, as in `kafka-topics --describe orders`.
         let meant = match &self.stray[..] {
             [word] => format!("; did you mean --{name} {word}?"),
@@ -555,15 +549,18 @@ impl Options {
 /// Turns clap's message into one line in the style of our other messages.
 fn to_usage_error(error: &clap::Error, strict: bool) -> Usage {
     use clap::error::{ContextKind, ContextValue};
+
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
         _ => String::new(),
     };
+
     if error.kind() != clap::error::ErrorKind::InvalidValue {
         let rendered = error.render().to_string();
         let first = rendered.lines().next().unwrap_or_default();
         return Usage(first.trim_start_matches("error: ").to_owned());
     }
+
     let option = text(ContextKind::InvalidArg);
     let option = option
         .split_whitespace()
@@ -576,6 +573,7 @@ fn to_usage_error(error: &clap::Error, strict: bool) -> Usage {
             "Cannot parse argument '{value}' of option {option}"
         ));
     }
+
     let valid = match error.get(ContextKind::ValidValue) {
         Some(ContextValue::Strings(valid)) => join_names(valid.iter().cloned(), "or"),
         _ => String::new(),

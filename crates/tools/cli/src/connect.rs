@@ -47,10 +47,11 @@ pub fn properties_file(
     for warning in file.warnings {
         session.warn(format_args!("{path}: {warning}"));
     }
+
     if let Some(local) = session.local_broker() {
-        file.properties
-            .keys()
-            .for_each(|name| local.check_property(name));
+        for name in file.properties.keys() {
+            local.check_property(name);
+        }
     }
     Ok(file.properties)
 }
@@ -74,26 +75,31 @@ pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
 /// Returns the profile with the properties of all sources, in the tools' order of precedence.
 pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
     const SERVERS: &str = "bootstrap.servers";
-    let mut given = options
-        .value("command-config")?
-        .map(|path| properties_file(session, path))
-        .transpose()?
-        .unwrap_or_default();
-    given.extend(
-        options
-            .value("bootstrap-server")?
-            .map(|servers| (SERVERS.to_owned(), servers.to_owned())),
-    );
-    let variable = env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
+
+    let mut given = match options.value("command-config")? {
+        Some(path) => properties_file(session, path)?,
+        None => BTreeMap::new(),
+    };
+    if let Some(servers) = options.value("bootstrap-server")? {
+        given.insert(SERVERS.to_owned(), servers.to_owned());
+    }
+
+    let env_servers =
+        env_servers_unless_compat(session).filter(|servers| !servers.trim().is_empty());
+    let choose_profile = profile(session)?;
+    let given_servers = given.get(SERVERS).map(String::as_str);
     let mut profile =
-        profile(session)?(given.get(SERVERS).map(String::as_str), variable.as_deref())
-            .map_err(Failure::new)?;
-    if options.profile().is_none() || !profile.properties.contains_key(SERVERS) {
-        profile
-            .properties
-            .extend(variable.map(|servers| (SERVERS.to_owned(), servers)));
+        choose_profile(given_servers, env_servers.as_deref()).map_err(Failure::new)?;
+
+    // Only a profile that `--profile` names takes precedence over the environment.
+    let keeps_address = options.profile().is_some() && profile.properties.contains_key(SERVERS);
+    if let Some(servers) = env_servers
+        && !keeps_address
+    {
+        profile.properties.insert(SERVERS.to_owned(), servers);
     }
     profile.properties.extend(given);
+
     if !profile.properties.contains_key(SERVERS) {
         return Err(Usage::new("name the brokers with --bootstrap-server or --profile").into());
     }
@@ -111,11 +117,13 @@ pub fn client_builder(
     let mut builder = ClientConfig::builder(kind)
         .profile_from(profile(session)?)
         .environment(env_servers_unless_compat(session));
+
     for name in files {
         if let Some(path) = options.value(name)? {
             builder = builder.file(properties_file(session, path)?);
         }
     }
+
     if let Some(servers) = options.value("bootstrap-server")? {
         builder = builder.flag("bootstrap.servers", servers);
     }
@@ -124,30 +132,35 @@ pub fn client_builder(
 
 /// Returns whether bootstrap servers are configured by any source.
 pub fn has_servers(session: &Session, options: &Options) -> bool {
+    let controller = options.value_if_defined("bootstrap-controller");
     if !options.values_if_defined("bootstrap-server").is_empty()
-        || options
-            .value_if_defined("bootstrap-controller")
-            .is_ok_and(|value| value.is_some())
+        || matches!(controller, Ok(Some(_)))
     {
         return true;
     }
+
+    // Kafka's tools accept only the flags.
     if session.compat() {
         return false;
     }
-    let says_where = |properties: &BTreeMap<String, String>| {
-        properties
-            .keys()
-            .any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()))
-    };
+
+    let config_files = [
+        options.value("command-config"),
+        options.value_if_defined(FORMER_COMMAND_CONFIG),
+    ];
+    let mut config_keys = config_files
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flat_map(read_properties)
+        .flat_map(BTreeMap::into_keys);
+
+    // Treat an invalid profile as having an address, so that its own error is reported later.
     session.local_broker().is_some()
         || servers_from_env(session).is_some()
-        // Treat an invalid profile as having an address, so that its own error is reported later.
-        || profile::ProfileSelection::read(session, session.requested_profile()).map_or(true, |choice| choice.has_address())
-        || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
-            .into_iter()
-            .flatten()
-            .flatten()
-            .any(|path| read_properties(path).is_ok_and(|properties| says_where(&properties)))
+        || profile::ProfileSelection::read(session, session.requested_profile())
+            .map_or(true, |choice| choice.has_address())
+        || config_keys.any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()))
 }
 
 /// Returns an error if no bootstrap servers are configured.
@@ -164,6 +177,7 @@ pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) ->
     if has_servers(session, options) {
         return Ok(());
     }
+
     let ours = "--bootstrap-server must be specified (or KAFKA_BOOTSTRAP_SERVERS, or \
                 bootstrap.servers in the --command-config file)";
     Err(options.mistake(kafkas, ours))
@@ -172,15 +186,18 @@ pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) ->
 /// Validates bootstrap addresses like Kafka's `ToolsUtils.validateBootstrapServer`.
 pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
     let servers = options.value(flag)?.unwrap_or_default();
+    if !session.compat() {
+        return Ok(());
+    }
+
+    if servers.trim().is_empty() {
+        return Err(Usage::new("Error while validating the bootstrap address"));
+    }
     match ClientConfig::with_servers(ClientKind::Admin, servers) {
-        _ if !session.compat() => Ok(()),
-        _ if servers.trim().is_empty() => {
-            Err(Usage::new("Error while validating the bootstrap address"))
-        }
+        Ok(_) => Ok(()),
         Err(_) => Err(Usage::new(
             "Please provide valid host:port like host1:9091,host2:9092",
         )),
-        Ok(_) => Ok(()),
     }
 }
 
@@ -195,6 +212,7 @@ pub fn admin_config(
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
     };
+
     let mut config = admin_builder(session, options, properties)?
         .build()
         .map_err(ConnectError::from)?;
@@ -202,6 +220,7 @@ pub fn admin_config(
     if let Some(timeout_ms) = timeout_ms {
         config = config.with_call_timeout(Duration::from_millis(timeout_ms));
     }
+
     session.print_config_warnings(config.warnings());
     Ok(config)
 }
@@ -215,6 +234,7 @@ fn command_config<'a>(
     let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else {
         return Ok(current);
     };
+
     let former = options.long_name(FORMER_COMMAND_CONFIG);
     if current.is_some() {
         return Err(Usage(format!(
@@ -222,6 +242,7 @@ fn command_config<'a>(
         ))
         .into());
     }
+
     session.deprecated(&format!(
         "Option --{former} has been deprecated and will be removed in a future version. Use \
          --command-config instead."
@@ -235,19 +256,20 @@ pub fn admin_builder(
     options: &Options,
     mut properties: BTreeMap<String, String>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let (servers, controllers) = (
-        options.value("bootstrap-server")?,
-        options.value_if_defined("bootstrap-controller")?,
-    );
+    let servers = options.value("bootstrap-server")?;
+    let controllers = options.value_if_defined("bootstrap-controller")?;
+
     // A flag overrides both `bootstrap.servers` and `bootstrap.controllers`, which are exclusive.
     if servers.is_some() || controllers.is_some() {
         properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     }
+
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
     if controllers.is_none() && !properties.contains_key("bootstrap.controllers") {
         builder = builder.environment(servers_from_env(session));
     }
     builder = builder.file(properties);
+
     if let Some(servers) = servers {
         builder = builder.flag("bootstrap.servers", servers);
     }
@@ -318,9 +340,10 @@ pub fn with_client(
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let admin = connect_with_retry::<Admin>(session, config).await?;
-        let _printing = session.report_lost_brokers(admin.cluster());
+        let _lost_broker_notices = session.report_lost_brokers(admin.cluster());
         work(session, &admin).await
     });
+
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -338,8 +361,11 @@ pub fn timeout_message(error: &anyhow::Error) -> Option<String> {
 
 /// In compatibility mode, converts an error to the exception that Kafka's tool gets from `call`.
 pub fn as_java_exception(session: &Session, error: anyhow::Error, call: &str) -> anyhow::Error {
+    if !session.compat() || is_broken_pipe(&error) {
+        return error;
+    }
+
     match error.downcast_ref::<ClientError>() {
-        _ if !session.compat() || is_broken_pipe(&error) => error,
         Some(cause) if is_unreachable_error(cause) => {
             Failure::new(java_exception::exception(&node_assignment_timeout(call))).into()
         }

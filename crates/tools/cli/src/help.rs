@@ -32,10 +32,8 @@ pub fn help(
     command: Command,
     words: &[impl AsRef<OsStr>],
 ) -> anyhow::Result<Exit> {
-    let (program, width) = (
-        session.program(),
-        session.width().unwrap_or(80).min(args::HELP_COLUMNS),
-    );
+    let program = session.program();
+    let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
     let page = Page::new(&command, program);
     let layout = Layout {
         command: &command,
@@ -44,6 +42,7 @@ pub fn help(
         width,
         color: session.color(),
     };
+
     let text = if wants_summary(words) {
         layout.summary()
     } else {
@@ -62,15 +61,19 @@ pub fn print_compat_help(
     by_argparse: bool,
     is_success: bool,
 ) -> anyhow::Result<Exit> {
-    let program = session.program().to_owned();
     // Clap would wrap the examples as prose, so they are printed separately.
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
     let examples = command
         .get_after_help()
         .map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width)))
         .unwrap_or_default();
+
     let mut command = command.after_help(None::<&'static str>);
-    let text = command.clone().bin_name(program).render_help();
+    let text = command
+        .clone()
+        .bin_name(session.program().to_owned())
+        .render_help();
+
     if !by_argparse {
         if let Some(about) = command.get_about() {
             writeln!(session.err, "{about}")?;
@@ -78,12 +81,10 @@ pub fn print_compat_help(
         write!(session.err, "{}{examples}", command.render_help())?;
         return Ok(Exit::FAILURE);
     }
+
     if session.color() {
-        write!(
-            session.out,
-            "{}{examples}",
-            terminal::mark_trusted(&text.ansi().to_string())
-        )?;
+        let colored = terminal::mark_trusted(&text.ansi().to_string());
+        write!(session.out, "{colored}{examples}")?;
     } else {
         write!(session.out, "{text}{examples}")?;
     }
@@ -128,6 +129,7 @@ pub fn parse_operands<'a>(
         help(session, command, words)?;
         return Ok(None);
     }
+
     let wanted: Vec<&Arg> = command.get_positionals().collect();
     if let Some(option) = words
         .iter()

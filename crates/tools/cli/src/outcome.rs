@@ -53,11 +53,10 @@ impl Outcome {
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit = session.report(
-            &Failure::new(format!("{name}: {error}"))
-                .with_java_exception(java_exception::from_error(&error))
-                .into(),
-        );
+
+        let failure = Failure::new(format!("{name}: {error}"))
+            .with_java_exception(java_exception::from_error(&error));
+        self.exit = session.report(&failure.into());
         Ok(())
     }
 

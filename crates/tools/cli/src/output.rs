@@ -70,10 +70,7 @@ pub struct TableCell {
 
 impl<T: ToString> From<T> for TableCell {
     fn from(text: T) -> TableCell {
-        TableCell {
-            text: text.to_string(),
-            tone: Tone::Normal,
-        }
+        TableCell::with_tone(text, Tone::Normal)
     }
 }
 
@@ -121,12 +118,8 @@ pub const fn text(heading: &'static str) -> Column {
 
 pub const fn number(heading: &'static str) -> Column {
     Column {
-        heading,
-        short_heading: heading,
         numeric: true,
-        cut: Elide::End,
-        optional: false,
-        whole: false,
+        ..text(heading)
     }
 }
 
@@ -188,6 +181,7 @@ const MIN_WIDTH: usize = 8;
 const NOTE_INDENT: &str = "    ";
 
 struct Layout {
+    /// The index and the width of each column that is shown.
     columns: Vec<(usize, usize)>,
     short_headings: bool,
 }
@@ -229,7 +223,7 @@ impl Table {
     /// Fits the table into `limit`: drops optional columns from the right, then uses the short
     /// headings, then narrows the widest text columns, names last. Numbers are never truncated.
     fn layout(&self, limit: Option<usize>) -> Layout {
-        let content: Vec<usize> = (0..self.columns.len())
+        let content_widths: Vec<usize> = (0..self.columns.len())
             .map(|at| {
                 self.rows
                     .iter()
@@ -238,8 +232,10 @@ impl Table {
                     .unwrap_or(0)
             })
             .collect();
-        let natural =
-            |at: usize, short: bool| content[at].max(self.columns[at].heading(short).width());
+
+        let natural = |at: usize, short: bool| {
+            content_widths[at].max(self.columns[at].heading(short).width())
+        };
         let readable = |at: usize, short: bool| {
             let width = natural(at, short);
             if self.columns[at].numeric || self.columns[at].cut == Elide::Middle {
@@ -253,6 +249,7 @@ impl Table {
                 widths.map(|width| width + COLUMN_GAP).sum::<usize>() <= limit + COLUMN_GAP
             })
         };
+
         let mut shown: Vec<usize> = (0..self.columns.len()).collect();
         let mut short = false;
         while !fits(&mut shown.iter().map(|&at| readable(at, short))) {
@@ -264,10 +261,13 @@ impl Table {
                 break;
             }
         }
+
         let mut columns: Vec<(usize, usize)> = shown
             .into_iter()
             .map(|at| (at, natural(at, short)))
             .collect();
+
+        // Each step names the columns that may shrink, by how they are elided, and their minimum.
         const ALL: &[Elide] = &[Elide::End, Elide::Middle, Elide::Front];
         let steps: [(&[Elide], usize); 4] = [
             (&[Elide::End, Elide::Front], READABLE_WIDTH),
@@ -287,6 +287,7 @@ impl Table {
                 }
             }
         }
+
         Layout {
             columns,
             short_headings: short,
@@ -301,18 +302,16 @@ impl Table {
             .map(|row| row[at].text.as_str())
             .filter(|text| text.width() > width)
             .collect_set();
-        self.columns[at].whole
-            || texts
-                .iter()
-                .map(|text| cut(text, width, self.columns[at].cut))
-                .collect_set()
-                .len()
-                < texts.len()
+
+        let column = &self.columns[at];
+        let truncated = texts.iter().map(|text| cut(text, width, column.cut));
+        column.whole || truncated.collect_set().len() < texts.len()
     }
 
     /// Renders the table, with a newline after each line. Without `width` nothing is truncated.
     pub fn render(&self, width: Option<usize>, color: bool) -> String {
         let layout = self.layout(width);
+
         let mut drawing = Drawing::new();
         drawing
             .load_style(presets::NOTHING)
@@ -330,14 +329,17 @@ impl Table {
             );
             style_cell(Cell::new(heading), Tone::Strong, color)
         }));
+
         let wraps: Vec<bool> = layout
             .columns
             .iter()
             .map(|&(at, width)| self.wraps(at, width))
             .collect();
-        // Lines that span all columns, keyed by the table line above them. The heading is line 0.
-        let (mut across, mut last_line) = (BTreeMap::<usize, Vec<String>>::new(), 0);
         let limit = width.unwrap_or(usize::MAX);
+
+        // Lines that span all columns, keyed by the table line above them. The heading is line 0.
+        let mut spanning_lines = BTreeMap::<usize, Vec<String>>::new();
+        let mut last_line = 0;
         for (index, row) in self.rows.iter().enumerate() {
             let mut cells: Vec<(Vec<String>, Tone)> = Vec::new();
             for (&(at, width), &wraps) in layout.columns.iter().zip(&wraps) {
@@ -346,58 +348,49 @@ impl Table {
                     vec![cut(text, width, self.columns[at].cut)]
                 } else if cells.is_empty() {
                     // Print a long first-column name on its own line, above the rest of the row.
-                    across.entry(last_line).or_default().extend(
-                        split_by_width(text, limit)
-                            .iter()
-                            .map(|piece| paint(piece, *tone, color)),
-                    );
+                    let pieces = split_by_width(text, limit);
+                    let painted = pieces.iter().map(|piece| paint(piece, *tone, color));
+                    spanning_lines.entry(last_line).or_default().extend(painted);
                     Vec::new()
                 } else {
                     split_by_width(text, width)
                 };
                 cells.push((lines, *tone));
             }
-            for line in 0..cells
-                .iter()
-                .map(|(lines, _)| lines.len())
-                .max()
-                .unwrap_or(0)
-            {
+
+            let height = cells.iter().map(|(lines, _)| lines.len()).max();
+            for line in 0..height.unwrap_or(0) {
                 let cell = |(lines, tone): &(Vec<String>, Tone)| {
-                    style_cell(
-                        Cell::new(lines.get(line).map_or("", String::as_str)),
-                        *tone,
-                        color,
-                    )
+                    let text = lines.get(line).map_or("", String::as_str);
+                    style_cell(Cell::new(text), *tone, color)
                 };
                 drawing.add_row(cells.iter().map(cell));
                 last_line += 1;
             }
+
             let note = self
                 .notes
                 .get(&index)
                 .into_iter()
                 .flat_map(|note| wrap_words(note, limit.saturating_sub(NOTE_INDENT.len())));
-            across
+            spanning_lines
                 .entry(last_line)
                 .or_default()
                 .extend(note.map(|line| [NOTE_INDENT, &paint(&line, Tone::Quiet, color)].concat()));
         }
+
         for (place, &(at, _)) in layout.columns.iter().enumerate() {
             if let Some(drawn) = drawing.column_mut(place) {
-                drawn.set_padding((
-                    0,
-                    if place + 1 == layout.columns.len() {
-                        0
-                    } else {
-                        COLUMN_GAP as u16
-                    },
-                ));
+                let is_last = place + 1 == layout.columns.len();
+                let gap = if is_last { 0 } else { COLUMN_GAP as u16 };
+                drawn.set_padding((0, gap));
+
                 if self.columns[at].numeric {
                     drawn.set_cell_alignment(CellAlignment::Right);
                 }
             }
         }
+
         let mut text = String::new();
         for (number, line) in drawing.lines().enumerate() {
             // Cells are already escaped, so the only escape sequences in the line are its colors.
@@ -407,13 +400,11 @@ impl Table {
                 line.trim_end().to_owned()
             });
             text.push('\n');
-            text.extend(
-                across
-                    .get(&number)
-                    .into_iter()
-                    .flatten()
-                    .flat_map(|line| [line.as_str(), "\n"]),
-            );
+
+            for line in spanning_lines.get(&number).into_iter().flatten() {
+                text.push_str(line);
+                text.push('\n');
+            }
         }
         text
     }
@@ -436,6 +427,7 @@ pub fn wrap_words(text: &str, width: usize) -> Vec<String> {
             None => lines.push(word.to_owned()),
         }
     }
+
     if lines.is_empty() {
         vec![String::new()]
     } else {
@@ -445,7 +437,10 @@ pub fn wrap_words(text: &str, width: usize) -> Vec<String> {
 
 /// Splits `text` into one or more pieces of at most `width` columns, keeping every character.
 pub fn split_by_width(text: &str, width: usize) -> Vec<String> {
-    let (mut pieces, mut piece, mut used) = (Vec::new(), String::new(), 0);
+    let mut pieces = Vec::new();
+    let mut piece = String::new();
+    let mut used = 0;
+
     for character in text.chars() {
         let needed = character.width().unwrap_or(0);
         if used > 0 && used + needed > width {
@@ -464,12 +459,14 @@ pub fn cut(text: &str, width: usize, part: Elide) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
+
     let room = width.saturating_sub(1);
     let (front, back) = match part {
         Elide::End => (room, 0),
         Elide::Middle => (room.div_ceil(2), room / 2),
         Elide::Front => (0, room),
     };
+
     let as_many_as_fit = |characters: &mut dyn Iterator<Item = char>, room: usize| -> Vec<char> {
         let mut used = 0;
         characters
@@ -479,6 +476,7 @@ pub fn cut(text: &str, width: usize, part: Elide) -> String {
             })
             .collect()
     };
+
     let start = as_many_as_fit(&mut text.chars(), front);
     let end = as_many_as_fit(&mut text.chars().rev(), back);
     start
@@ -519,6 +517,7 @@ pub fn format_tab_table(headings: &[&str], rows: &[Vec<String>]) -> String {
             .unwrap_or(0)
     };
     let widths: Vec<usize> = (0..headings.len()).map(width).collect();
+
     let headings = headings.iter().map(ToString::to_string).collect();
     let mut text = String::new();
     for row in [&headings].into_iter().chain(rows) {

@@ -38,16 +38,12 @@ pub fn select(
     exclude_internal: bool,
     names_first: bool,
 ) -> Result<Selection, Failure> {
-    select_by(
-        all,
-        wanted,
-        exclude_internal,
-        if names_first {
-            NameMatching::First
-        } else {
-            NameMatching::ArePatterns
-        },
-    )
+    let rule = if names_first {
+        NameMatching::First
+    } else {
+        NameMatching::ArePatterns
+    };
+    select_by(all, wanted, exclude_internal, rule)
 }
 
 /// Selects topics to delete, alter or move. Dots in a valid topic name are literal, so that naming
@@ -81,6 +77,7 @@ fn select_by(
 ) -> Result<Selection, Failure> {
     let allowed = |candidate: &&Candidate| !(exclude_internal && candidate.internal);
     let mut selection = Selection::default();
+
     if wanted.is_empty() {
         selection.names = all
             .iter()
@@ -88,6 +85,7 @@ fn select_by(
             .map(|candidate| candidate.name.clone())
             .collect();
     }
+
     for argument in wanted {
         let found = match_one(all, argument, rule)?;
         let names: Vec<&Candidate> = found.matches.into_iter().filter(allowed).collect();
@@ -100,6 +98,7 @@ fn select_by(
             .names
             .extend(names.into_iter().map(|candidate| candidate.name.clone()));
     }
+
     selection.names.shared_sort();
     selection.names.dedup();
     Ok(selection)
@@ -123,6 +122,7 @@ fn match_one<'a>(
                 by_pattern: false,
             });
         }
+
         // If every item in a comma-separated list is the name of a topic, the list is not a
         // pattern.
         let parts: Option<Vec<&Candidate>> = argument
@@ -136,6 +136,7 @@ fn match_one<'a>(
             });
         }
     }
+
     let mut pattern = pattern_text(argument);
     if rule == NameMatching::AreNeverPatterns {
         let literal = |part: &str| {
@@ -151,11 +152,16 @@ fn match_one<'a>(
             .collect::<Vec<_>>()
             .join("|");
     }
-    let regex = Pattern::whole(&pattern).map_err(|error| match names_first {
-        true => Failure::new(format!("'{pattern}' is not a valid regular expression"))
-            .advise(error.to_string()),
-        false => Failure::new(format!("{pattern} is an invalid regex.")),
+
+    let regex = Pattern::whole(&pattern).map_err(|error| {
+        if names_first {
+            Failure::new(format!("'{pattern}' is not a valid regular expression"))
+                .advise(error.to_string())
+        } else {
+            Failure::new(format!("{pattern} is an invalid regex."))
+        }
     })?;
+
     let mut matches: Vec<&Candidate> = Vec::new();
     for candidate in all {
         if regex
@@ -165,6 +171,7 @@ fn match_one<'a>(
             matches.push(candidate);
         }
     }
+
     let by_pattern = !matches.iter().all(|candidate| candidate.name == argument);
     Ok(TopicMatches {
         matches,
@@ -194,8 +201,12 @@ pub async fn unlisted_topic_error(
 
 /// Returns whether ACLs hide this topic's existence from the user.
 pub async fn is_hidden(admin: &Admin, name: &str) -> bool {
-    topic_name::validate(name).is_ok()
-        && matches!(admin.describe_topics(&[name.to_owned()]).await.remove(name), Some(Err(error)) if error.is(ErrorCode::TopicAuthorizationFailed))
+    if topic_name::validate(name).is_err() {
+        return false;
+    }
+
+    let result = admin.describe_topics(&[name.to_owned()]).await.remove(name);
+    matches!(result, Some(Err(error)) if error.is(ErrorCode::TopicAuthorizationFailed))
 }
 
 /// Returns the error for a missing topic: Kafka's message, or ours with the most similar name.
@@ -204,6 +215,7 @@ fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure
         return Failure::new(format!("Topic '{name}' does not exist as expected"))
             .illegal_argument();
     }
+
     let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
     match suggest::closest(name, all.iter().map(|candidate| candidate.name.as_str())) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),

@@ -2,8 +2,10 @@
 //!
 //! Invariant: results go to [`Session::out`], and everything else (errors, warnings, prompts,
 //! progress) to standard error. `KAFKA_CLI_COMPAT=4.3` uses exactly Kafka's streams and exit codes
-//! instead. Invariant: control characters written to a terminal are escaped ([`super::terminal`]),
-//! and a warning, an error or a prompt is one line.
+//! instead.
+//!
+//! Invariant: control characters written to a terminal are escaped ([`super::terminal`]), and a
+//! warning, an error or a prompt is one line.
 //!
 //! Invoked as a Kafka script, a tool treats a terminal as a pipe ([`Session::enter_script_mode`]).
 
@@ -97,12 +99,14 @@ impl Session {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect_map();
+
         let out = BufWriter::new(io::stdout());
         let out: Box<dyn Write + Send> = if terminals.stdout {
             Box::new(EscapingWriter::output(out))
         } else {
             Box::new(out)
         };
+
         let mut session = Session::new(
             out,
             Box::new(io::stderr()),
@@ -111,6 +115,7 @@ impl Session {
             program,
             usage_exit,
         );
+
         // Escape standard error even in a pipe, because it usually ends up in a log.
         if terminals.stderr || !session.compat {
             session.err = Box::new(EscapingWriter::errors(io::stderr()));
@@ -130,6 +135,7 @@ impl Session {
             .get("KAFKA_CLI_COMPAT")
             .is_some_and(|version| !version.is_empty());
         let color = !compat && wants_color(None, terminals.stdout, &environment);
+
         Session {
             out,
             err,
@@ -214,11 +220,12 @@ impl Session {
     /// [`Session::choose`].
     pub fn default_to_local_broker(&mut self) {
         self.local_broker = Some(Arc::default());
-        if std::mem::take(&mut self.compat) && !self.terminals.stderr {
-            self.err = Box::new(EscapingWriter::errors(std::mem::replace(
-                &mut self.err,
-                Box::new(io::sink()),
-            )));
+
+        // `from_process` has left a piped standard error unescaped in compatibility mode.
+        let was_compat = std::mem::take(&mut self.compat);
+        if was_compat && !self.terminals.stderr {
+            let unescaped = std::mem::replace(&mut self.err, Box::new(io::sink()));
+            self.err = Box::new(EscapingWriter::errors(unescaped));
         }
     }
 
@@ -235,32 +242,32 @@ impl Session {
 
     /// Applies the common options (`--output`, `--color`, `--quiet`, `--yes`, `--profile`).
     pub fn choose(&mut self, options: &Options) {
+        // Compatibility mode ignores `KAFKA_OUTPUT`, so only the flag counts there.
         let asked = if self.compat && !options.has("output") {
             None
         } else {
             options.last("output")
         };
+
         if self.is_script {
             self.terminals.stdout = self.real_terminals.stdout && asked == Some("table");
         }
-        self.format = Format::choose(asked, self.terminals.stdout && !self.compat);
-        self.color = wants_color(
-            options.last("color"),
-            self.terminals.stdout && !self.compat,
-            &self.environment,
-        );
+        let is_interactive = self.terminals.stdout && !self.compat;
+        self.format = Format::choose(asked, is_interactive);
+        self.color = wants_color(options.last("color"), is_interactive, &self.environment);
+
         self.quiet = options.has("quiet");
         self.yes = options.has("yes");
         if self.yes {
             self.consent.give();
         }
+
         self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
         self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
         if let Some(local) = &self.local_broker {
-            for (_, pair) in
-                options.occurrences(&["command-property", "consumer-property", "producer-property"])
-            {
+            let flags = ["command-property", "consumer-property", "producer-property"];
+            for (_, pair) in options.occurrences(&flags) {
                 local.check_property(pair.split('=').next().unwrap_or_default());
             }
         }
@@ -298,6 +305,7 @@ impl Session {
         else {
             return;
         };
+
         let parse = |filter: String| {
             tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter))
                 .map_err(|it| it.to_string())
@@ -306,6 +314,7 @@ impl Session {
             Ok(filter) => filter,
             Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
         };
+
         let logging = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(io::stderr)
@@ -329,15 +338,12 @@ impl Session {
     /// Returns the start of a notice from a background task. On a terminal it clears the current
     /// line; any progress bar is redrawn below the notice.
     pub(crate) fn background_prefix(&self) -> String {
-        format!(
-            "{}{}: ",
-            if self.terminals.stderr {
-                "\r\x1b[K"
-            } else {
-                ""
-            },
-            self.program
-        )
+        let clear_line = if self.terminals.stderr {
+            "\r\x1b[K"
+        } else {
+            ""
+        };
+        format!("{clear_line}{}: ", self.program)
     }
 
     /// Adapts messages to the command the user typed: replaces these phrases, and the program name.
@@ -346,7 +352,9 @@ impl Session {
         program: Option<String>,
         wording: &'static [(&'static str, &'static str)],
     ) {
-        self.program = program.unwrap_or_else(|| std::mem::take(&mut self.program));
+        if let Some(program) = program {
+            self.program = program;
+        }
         self.wording = wording;
     }
 
@@ -406,11 +414,14 @@ impl Session {
         self.secrets = named
             .map(|secret| (secret.clone(), secret_text::redact(&secret)))
             .collect();
+
         let logins = words
             .iter()
             .flat_map(|word| secret_text::url_credentials(word));
         self.secrets
             .extend(logins.map(|login| (login.to_owned(), format!("{}@", secret_text::HIDDEN))));
+
+        // The longest come first, because one secret may contain another.
         self.secrets
             .shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
@@ -444,6 +455,7 @@ impl Session {
         if self.skips_confirmations && self.is_script_on_terminal() {
             return Ok(());
         }
+
         let names: Vec<String> = names
             .into_iter()
             .map(|name| printable(name.as_ref()))
@@ -456,13 +468,11 @@ impl Session {
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
     fn user_error(&mut self, message: String) -> Failure {
-        let message = self.without_secrets(message);
-        let message = self
-            .wording
-            .iter()
-            .fold(message, |message, (phrase, ours)| {
-                message.replace(phrase, ours)
-            });
+        let mut message = self.without_secrets(message);
+        for (phrase, replacement) in self.wording {
+            message = message.replace(phrase, replacement);
+        }
+
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
         Failure {
@@ -476,12 +486,11 @@ impl Session {
         }
     }
 
-    fn without_secrets(&self, message: String) -> String {
-        self.secrets
-            .iter()
-            .fold(message, |message, (secret, hidden)| {
-                message.replace(secret, hidden)
-            })
+    fn without_secrets(&self, mut message: String) -> String {
+        for (secret, hidden) in &self.secrets {
+            message = message.replace(secret, hidden);
+        }
+        message
     }
 
     /// Formats an error. Kafka-equivalent tools append the Java exception, which scripts search
@@ -489,28 +498,33 @@ impl Session {
     /// adds a second one in place of the stack trace.
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
         let line = self.user_error(message).to_string();
-        let stands_in = self.compat || self.program.starts_with("kafka-");
-        let Some(exception) = java_exception::from_error(error).filter(|_| stands_in) else {
+        let replaces_kafka_tool = self.compat || self.program.starts_with("kafka-");
+        let Some(exception) = java_exception::from_error(error).filter(|_| replaces_kafka_tool)
+        else {
             return line;
         };
+
         let exception = self.without_secrets(exception);
         let exception = escape::line(&exception);
-        let (thrown, cause) = exception.split_at(
-            exception
-                .find(java_exception::CAUSED_BY)
-                .unwrap_or(exception.len()),
-        );
+        let cause_start = exception.find(java_exception::CAUSED_BY);
+        let (thrown, cause) = exception.split_at(cause_start.unwrap_or(exception.len()));
         let (class, reason) = thrown.split_once(": ").unwrap_or((thrown, ""));
         let name = class.rsplit('.').next().unwrap_or_default();
-        match line.contains(name) {
-            true if self.compat => line + &cause.replacen("; ", "\n", 1),
-            true => line + cause,
-            false if self.compat => format!("{line}\nCaused by: {exception}"),
-            false if self.terminals.stderr => format!("{line} ({name})"),
-            false if line.contains(reason.trim_end_matches('.')) => {
-                format!("{line} ({class}{cause})")
-            }
-            false => format!("{line} ({exception})"),
+
+        // Append only what the line does not say already.
+        let names_exception = line.contains(name);
+        if names_exception && self.compat {
+            line + &cause.replacen("; ", "\n", 1)
+        } else if names_exception {
+            line + cause
+        } else if self.compat {
+            format!("{line}\nCaused by: {exception}")
+        } else if self.terminals.stderr {
+            format!("{line} ({name})")
+        } else if line.contains(reason.trim_end_matches('.')) {
+            format!("{line} ({class}{cause})")
+        } else {
+            format!("{line} ({exception})")
         }
     }
 
@@ -550,7 +564,9 @@ impl Session {
 
     /// Registers a client so that later errors can diagnose unreachable advertised addresses.
     pub(crate) fn track_reachability(&self, cluster: &Cluster, flag: &'static str) {
-        let (mut clients, client) = (self.clients.borrow_mut(), reachability(cluster));
+        let client = reachability(cluster);
+        let mut clients = self.clients.borrow_mut();
+
         clients.retain(|(other, _)| !Arc::ptr_eq(other, &client));
         clients.insert(0, (client, flag));
         clients.truncate(MAX_TRACKED_CLIENTS);
@@ -571,18 +587,8 @@ impl Session {
 
     /// Prints an error as one line, plus a help hint for usage errors, and returns its exit code.
     pub fn report(&mut self, error: &anyhow::Error) -> Exit {
-        let explained = error
-            .downcast_ref::<ConnectError>()
-            .filter(|_| !self.compat)
-            .map(ConnectError::explained);
-        let kafkas = error
-            .downcast_ref::<Failure>()
-            .filter(|_| self.compat)
-            .map(|failure| failure.message.clone());
-        let mut line = explained
-            .map(|failure| failure.to_string())
-            .or(kafkas)
-            .unwrap_or_else(|| super::exit::one_line(error));
+        let mut line = self.error_message(error);
+
         let lacks_broker = error
             .chain()
             .filter_map(|cause| cause.downcast_ref())
@@ -592,6 +598,7 @@ impl Session {
         } else {
             connect_error::advice(error)
         };
+
         match self.unreported_diagnosis() {
             // The wrong-cluster error already explains the cause, so do not repeat it.
             Some((problem, flag)) if line.contains("set advertised.listeners") => {
@@ -600,6 +607,7 @@ impl Session {
             Some((problem, flag)) => self.warn(advertised::explain(&problem, flag)),
             None => {}
         }
+
         let is_explained = self
             .clients
             .get_mut()
@@ -608,47 +616,63 @@ impl Session {
         if let Some(advice) = advice.filter(|_| !self.compat && !is_explained) {
             line = format!("{line}; {advice}");
         }
-        let line = self.with_exception(line, error);
-        let usage = error.downcast_ref::<Usage>().is_some();
+
         // Kafka's tools print the message without a prefix, and scripts may rely on that.
         let prefix = if self.compat {
             String::new()
         } else {
             format!("{}: ", self.program)
         };
+        let line = self.with_exception(line, error);
         let _ = writeln!(self.err, "{prefix}{line}");
-        if usage {
-            let _ = writeln!(self.err, "Try '{} --help' for the options.", self.program);
+
+        if error.downcast_ref::<Usage>().is_none() {
+            return Exit::FAILURE;
         }
-        if usage {
-            self.usage_exit
+        let _ = writeln!(self.err, "Try '{} --help' for the options.", self.program);
+        self.usage_exit
+    }
+
+    /// Returns an error's message. Compatibility mode omits ottla's explanations and advice.
+    fn error_message(&self, error: &anyhow::Error) -> String {
+        let message = if self.compat {
+            error
+                .downcast_ref::<Failure>()
+                .map(|failure| failure.message.clone())
         } else {
-            Exit::FAILURE
-        }
+            error
+                .downcast_ref::<ConnectError>()
+                .map(|error| error.explained().to_string())
+        };
+
+        message.unwrap_or_else(|| super::exit::one_line(error))
     }
 
     /// Finishes a command: flushes output, prints any error, and returns the exit code.
     pub fn conclude(&mut self, result: anyhow::Result<Exit>) -> Exit {
         // Flush stdout first, so that earlier output appears before the error.
         let flushed = self.out.flush();
-        match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
-            Ok(exit) => {
-                if let Some((problem, flag)) = self
-                    .unreported_diagnosis()
-                    .filter(|_| exit != Exit::SUCCESS)
-                {
-                    self.warn(advertised::explain(&problem, flag));
-                }
-                if let Some(cause) = retry_notices::current_cause()
-                    .filter(|_| exit.0 > 128 && !self.prints_kafkas_notices())
-                {
-                    self.warn(format_args!("interrupted while retrying: {cause}"));
-                }
-                exit
-            }
-            Err(error) if is_broken_pipe(&error) => Exit::SUCCESS,
-            Err(error) => self.report(&error),
+        let exit = match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
+            Ok(exit) => exit,
+            Err(error) if is_broken_pipe(&error) => return Exit::SUCCESS,
+            Err(error) => return self.report(&error),
+        };
+
+        if let Some((problem, flag)) = self.unreported_diagnosis()
+            && exit != Exit::SUCCESS
+        {
+            self.warn(advertised::explain(&problem, flag));
         }
+
+        let ended_by_signal = exit.0 > 128;
+        if let Some(cause) = retry_notices::current_cause()
+            && ended_by_signal
+            && !self.prints_kafkas_notices()
+        {
+            self.warn(format_args!("interrupted while retrying: {cause}"));
+        }
+
+        exit
     }
 
     /// Prompts before a destructive change. Without a terminal, it proceeds as Kafka's tools do,
@@ -665,6 +689,7 @@ impl Session {
             }
             return Ok(true);
         }
+
         let cluster = self
             .cluster
             .as_ref()
@@ -674,11 +699,13 @@ impl Session {
         write!(self.err, "{question} [y/N] ")
             .and_then(|()| self.err.flush())
             .context("cannot ask")?;
+
         let mut answer = String::new();
         io::stdin()
             .lock()
             .read_line(&mut answer)
             .context("cannot read the answer")?;
+
         let yes = is_yes(&answer);
         if yes {
             self.consent.give();
