@@ -19,43 +19,49 @@ const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
 /// connectors and the plugins in `own`, which take precedence.
 pub fn main(own: Vec<Plugin>) -> ExitCode {
     let mut words = std::env::args_os();
-    let called = words.next().unwrap_or_default();
-    let program = Path::new(&called)
+    let path = words.next().unwrap_or_default();
+    let program = Path::new(&path)
         .file_name()
         .unwrap_or_default()
         .to_string_lossy();
-    let mut all = plugins();
-    all.retain(|built_in| {
+
+    let is_replaced = |built_in: &Plugin| {
         own.iter()
-            .all(|plugin| plugin.facts().class != built_in.facts().class)
-    });
+            .any(|plugin| plugin.facts().class == built_in.facts().class)
+    };
+    let mut all = plugins();
+    all.retain(|built_in| !is_replaced(built_in));
     all.extend(own);
+
     ottla_connect_start::main(&program, words.collect(), all)
 }
 
 /// Returns the built-in connectors. The worker adds the converters and transforms itself.
 #[doc(hidden)]
 pub fn plugins() -> Vec<Plugin> {
-    let mut plugins = ottla_connector_file::plugins();
-    plugins.extend(ottla_connector_datagen::plugins());
-    plugins.extend(ottla_connector_mirror::plugins());
-    plugins.extend(ottla_connector_capture::plugins());
-    plugins.extend(ottla_connector_jdbc::plugins(JDBC_DRIVERS));
-    #[cfg(feature = "aws")]
-    plugins.extend(ottla_connector_aws::plugins());
-    #[cfg(feature = "http")]
-    plugins.extend(ottla_connector_http::plugins());
-    #[cfg(feature = "mongodb")]
-    plugins.extend(ottla_connector_mongodb::plugins());
-    #[cfg(feature = "mysql")]
-    plugins.extend(ottla_connector_mysql::plugins());
-    #[cfg(feature = "postgres")]
-    plugins.extend(ottla_connector_postgres::plugins());
-    #[cfg(feature = "redis")]
-    plugins.extend(ottla_connector_redis::plugins());
-    #[cfg(feature = "salesforce")]
-    plugins.extend(ottla_connector_salesforce::plugins());
-    #[cfg(feature = "search")]
-    plugins.extend(ottla_connector_search::plugins());
-    plugins
+    let by_crate = [
+        ottla_connector_file::plugins(),
+        ottla_connector_datagen::plugins(),
+        ottla_connector_mirror::plugins(),
+        ottla_connector_capture::plugins(),
+        ottla_connector_jdbc::plugins(JDBC_DRIVERS),
+        #[cfg(feature = "aws")]
+        ottla_connector_aws::plugins(),
+        #[cfg(feature = "http")]
+        ottla_connector_http::plugins(),
+        #[cfg(feature = "mongodb")]
+        ottla_connector_mongodb::plugins(),
+        #[cfg(feature = "mysql")]
+        ottla_connector_mysql::plugins(),
+        #[cfg(feature = "postgres")]
+        ottla_connector_postgres::plugins(),
+        #[cfg(feature = "redis")]
+        ottla_connector_redis::plugins(),
+        #[cfg(feature = "salesforce")]
+        ottla_connector_salesforce::plugins(),
+        #[cfg(feature = "search")]
+        ottla_connector_search::plugins(),
+    ];
+
+    by_crate.into_iter().flatten().collect()
 }

@@ -23,6 +23,7 @@ impl TemporaryRegistry {
             listen: "127.0.0.1:0".to_owned(),
             ..ServiceContext::default()
         });
+
         let (sender, receiver) = mpsc::channel();
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -30,16 +31,15 @@ impl TemporaryRegistry {
             .build()?;
         runtime.spawn(async move {
             let running = starting.await;
-            let _ = sender.send(
-                running
-                    .as_ref()
-                    .map(|running| running.ready.url.clone())
-                    .map_err(String::clone),
-            );
+            let url = running.as_ref().map(|running| running.ready.url.clone());
+            let _ = sender.send(url.map_err(String::clone));
             drop(sender);
+
             // Never finish: dropping the registry would stop it.
             std::future::pending::<()>().await;
         });
+
+        // The registry takes the runtime first, so that its `Drop` also stops it after a failure.
         let mut registry = TemporaryRegistry {
             url: String::new(),
             runtime: Some(runtime),

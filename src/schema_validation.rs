@@ -11,24 +11,22 @@ use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::validation as serdes;
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 
+/// Creates the validator that a broker uses for topics with schema validation.
 pub(crate) fn open(
     settings: &BTreeMap<String, String>,
     warn: fn(&str),
 ) -> Result<Box<dyn Validator>, String> {
-    Ok(Box::new(BrokerAdapter(serdes::Validator::new(
-        settings, warn,
-    )?)))
+    let validator = serdes::Validator::new(settings, warn)?;
+    Ok(Box::new(BrokerAdapter(validator)))
 }
 
 struct BrokerAdapter<T>(T);
 
 impl Validator for BrokerAdapter<serdes::Validator> {
     fn for_topic(&self, topic: &str, rules: ValidationRules) -> Box<dyn TopicValidator> {
-        Box::new(BrokerAdapter(self.0.for_topic(
-            topic,
-            rules.key.map(to_serdes_rule),
-            rules.value.map(to_serdes_rule),
-        )))
+        let key_rule = rules.key.map(to_serdes_rule);
+        let value_rule = rules.value.map(to_serdes_rule);
+        Box::new(BrokerAdapter(self.0.for_topic(topic, key_rule, value_rule)))
     }
 
     fn lookups(&self) -> (u64, u64) {
@@ -42,6 +40,7 @@ fn to_serdes_rule(Rule { strategy, is_full }: Rule) -> serdes::Rule {
         Strategy::RecordName => SubjectNameStrategy::RecordName,
         Strategy::TopicRecordName => SubjectNameStrategy::TopicRecordName,
     };
+
     serdes::Rule { strategy, is_full }
 }
 
@@ -58,25 +57,22 @@ impl TopicValidator for BrokerAdapter<serdes::TopicValidator> {
             is_brief,
             may_wait,
         } = attempt;
-        Ok(
-            match self.0.check(
-                batch,
-                &serdes::Attempt {
-                    arrived,
-                    limits,
-                    max_errors,
-                    is_brief,
-                    may_wait,
-                },
-            )? {
-                serdes::BatchValidity::Valid => SchemaCheck::Valid,
-                serdes::BatchValidity::Invalid { count, errors } => {
-                    SchemaCheck::Invalid { count, errors }
-                }
-                serdes::BatchValidity::Pending(lookups) => SchemaCheck::Pending(lookups),
-                serdes::BatchValidity::Unavailable(reason) => SchemaCheck::Unavailable(reason),
-                serdes::BatchValidity::TooLong => SchemaCheck::TooLong,
-            },
-        )
+        let attempt = serdes::Attempt {
+            arrived,
+            limits,
+            max_errors,
+            is_brief,
+            may_wait,
+        };
+
+        Ok(match self.0.check(batch, &attempt)? {
+            serdes::BatchValidity::Valid => SchemaCheck::Valid,
+            serdes::BatchValidity::Invalid { count, errors } => {
+                SchemaCheck::Invalid { count, errors }
+            }
+            serdes::BatchValidity::Pending(lookups) => SchemaCheck::Pending(lookups),
+            serdes::BatchValidity::Unavailable(reason) => SchemaCheck::Unavailable(reason),
+            serdes::BatchValidity::TooLong => SchemaCheck::TooLong,
+        })
     }
 }
