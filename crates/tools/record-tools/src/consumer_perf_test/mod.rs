@@ -6,19 +6,19 @@
 //! Invariant: the test borrows the records ([`Consumer::poll_visit`]), so that it measures reading
 //! and not copying. Source: `org.apache.kafka.tools.ConsumerPerformance`.
 
-pub(crate) mod options;
+pub(crate) mod common;
+mod options;
 
 use std::collections::HashSet;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Zoned;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
-use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
@@ -27,11 +27,11 @@ use ottla_client::consumer::{Consumer, RebalanceEvent};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::number::fixed;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
+use common::{Count, POLL_TIMEOUT};
 use options::{PerfArgs, Topics};
 
 pub const TOOL: Tool = Tool {
@@ -41,28 +41,18 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The time limit for committing offsets and leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The close timeout after the user has pressed Ctrl-C.
 const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
-const MIB: f64 = 1_048_576.0;
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = PerfArgs::read(session, options)?;
     // The second thread fetches while this one counts records.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(async {
-        let mut signals = Signals::listen().context("cannot listen for signals")?;
-        run_benchmark(session, &request, &mut signals).await
-    });
-    runtime.shutdown_background();
-    result
+    common::run(1, async |signals| {
+        run_benchmark(session, &request, signals).await
+    })
 }
 
 /// Measures the time that this member spends without assigned partitions.
@@ -98,13 +88,6 @@ impl RebalanceTimer {
     }
 }
 
-/// The number and the size of the records that were read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Count {
-    records: u64,
-    bytes: u64,
-}
-
 /// The records that were read during a period.
 #[derive(Clone, Copy, Debug)]
 struct PeriodStats {
@@ -119,26 +102,17 @@ impl PeriodStats {
         self.elapsed.saturating_sub(self.joining)
     }
 
-    /// Returns mebibytes and records per second.
-    fn rates(&self, of: Duration) -> (f64, f64) {
-        let seconds = of.as_secs_f64();
-        (
-            self.count.bytes as f64 / MIB / seconds,
-            self.count.records as f64 / seconds,
-        )
-    }
-
     /// Formats the columns after the start and end times: amounts (taken from `all`) with their
     /// rates, then times in milliseconds, then the rates while fetching.
     fn columns(&self, all: Count) -> String {
-        let (mib, records) = self.rates(self.elapsed);
+        let (mib, records) = self.count.rates(self.elapsed);
         let (fetch_mib, fetch_records) = match self.fetch_time() {
             Duration::ZERO => (0.0, 0.0),
-            fetch_time => self.rates(fetch_time),
+            fetch_time => self.count.rates(fetch_time),
         };
         format!(
             "{}, {}, {}, {}, {}, {}, {}, {}",
-            fixed(all.bytes as f64 / MIB, 4),
+            fixed(all.mebibytes(), 4),
             fixed(mib, 4),
             all.records,
             fixed(records, 4),
@@ -150,8 +124,8 @@ impl PeriodStats {
     }
 
     fn to_json(self, kind: &str) -> Value {
-        let (mib, records) = self.rates(self.elapsed);
-        let (fetch_mib, fetch_records) = self.rates(self.fetch_time());
+        let (mib, records) = self.count.rates(self.elapsed);
+        let (fetch_mib, fetch_records) = self.count.rates(self.fetch_time());
         json!({
             "type": kind,
             "records": self.count.records,
@@ -172,8 +146,8 @@ async fn run_benchmark(
     request: &PerfArgs,
     signals: &mut Signals,
 ) -> anyhow::Result<Exit> {
-    if request.header && session.format() != Format::Json {
-        let moments = if request.detailed {
+    if request.report.header && session.format() != Format::Json {
+        let moments = if request.report.detailed {
             "time, threadId"
         } else {
             "start.time, end.time"
@@ -209,7 +183,7 @@ async fn run_benchmark(
         joining: &joining,
         count: Count::default(),
     };
-    let progress = progress(session, request.records);
+    let progress = progress(session, request.limits.records);
     let ended = tokio::select! {
         outcome = reading.run(session, progress.as_ref()) => outcome.map(|()| None),
         exit = signals.next() => Ok(Some(exit)),
@@ -219,25 +193,29 @@ async fn run_benchmark(
         bar.finish_and_clear();
     }
     let interrupted = ended?;
-    let timed_out = count.records < request.records && interrupted.is_none();
+    let timed_out = count.records < request.limits.records && interrupted.is_none();
     let all = PeriodStats {
         count,
         elapsed,
         joining: joining.lock().total,
     };
     print_results(session, request, all, &started_at, timed_out)?;
+    let close_timeout = if interrupted.is_some() {
+        QUICK_CLOSE_TIMEOUT
+    } else {
+        CLOSE_TIMEOUT
+    };
     tokio::select! {
-        closed = consumer.close(if interrupted.is_some() { QUICK_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }) => match closed.map_err(connect::unwrap_client_error) {
-            Err(error) if interrupted.is_none() => return Err(error.context("the offsets were not committed")),
-            Ok(()) | Err(_) => {}
-        },
+        closed = consumer.close(close_timeout) => {
+            if let Err(error) = closed.map_err(connect::unwrap_client_error)
+                && interrupted.is_none()
+            {
+                return Err(error.context("the offsets were not committed"));
+            }
+        }
         _ = signals.next() => {}
     }
-    match interrupted {
-        Some(exit) => Ok(exit),
-        None if timed_out && !session.compat() => Ok(Exit::FAILURE),
-        None => Ok(Exit::SUCCESS),
-    }
+    Ok(common::exit_code(session, interrupted, timed_out))
 }
 
 fn print_results(
@@ -254,21 +232,15 @@ fn print_results(
         print_json(session, &result)?;
     } else {
         if timed_out {
-            let limit = request.timeout.as_millis();
-            let rule = "You can use the --timeout option to increase the timeout.";
-            writeln!(
-                session.out,
-                "WARNING: Exiting before consuming the expected number of records: timeout \
-                 ({limit} ms) exceeded. {rule}"
-            )?;
+            common::print_timeout_warning(session, request.limits.timeout)?;
         }
-        if !request.detailed {
+        if !request.report.detailed {
             let ended_at = started_at.checked_add(all.elapsed)?;
-            let [from, to] =
-                [started_at, &ended_at].map(|moment| request.date_format.format_zoned(moment));
+            let [from, to] = [started_at, &ended_at]
+                .map(|moment| request.report.date_format.format_zoned(moment));
             writeln!(session.out, "{from}, {to}, {}", all.columns(all.count))?;
         }
-        if request.print_metrics {
+        if request.report.print_metrics {
             let client_id = request.config.client_id(options::CLIENT_ID);
             let read = all.count.records as f64;
             let tags = [("client-id", client_id.as_str())];
@@ -286,30 +258,19 @@ fn print_results(
 
 /// Connects, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Consumer> {
-    let consumer =
-        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout))
-            .await
-            .map_err(connect::unwrap_client_error)?;
-    if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
-        match consumer
-            .partitions_for(topic)
-            .await
-            .map_err(connect::unwrap_client_error)
-        {
-            Ok(_) => {}
-            Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(|it: &ottla_client::ClientError| {
-                        it.is(ErrorCode::UnknownTopicOrPartition)
-                    }) =>
-            {
-                return Err(Failure::new(format!("topic '{topic}' does not exist"))
-                    .with_code(ErrorCode::UnknownTopicOrPartition)
-                    .into());
-            }
-            Err(error) => return Err(error.context(format!("topic '{topic}'"))),
-        }
+    let consumer = connect::connect_or_defer::<Consumer>(
+        session,
+        &request.config,
+        Some(request.limits.timeout),
+    )
+    .await
+    .map_err(connect::unwrap_client_error)?;
+    if let Topics::One(topic) = &request.topics
+        && !session.compat()
+        && let Err(error) = consumer.partitions_for(topic).await
+    {
+        let error = connect::unwrap_client_error(error);
+        return Err(common::topic_error(topic, error));
     }
     Ok(consumer)
 }
@@ -339,8 +300,8 @@ impl ConsumeLoop<'_> {
         let began = Instant::now();
         let (mut reported, mut last_read, mut shown) = (began, began, began);
         let mut before = Count::default();
-        while self.count.records < self.request.records
-            && last_read.elapsed() <= self.request.timeout
+        while self.count.records < self.request.limits.records
+            && last_read.elapsed() <= self.request.limits.timeout
         {
             let count = &mut self.count;
             let read = self.consumer.poll_visit(POLL_TIMEOUT, |lent| {
@@ -355,22 +316,18 @@ impl ConsumeLoop<'_> {
             let now = Instant::now();
             last_read = now;
             let elapsed = now - reported;
-            if elapsed >= self.request.reporting_interval {
+            if elapsed >= self.request.limits.reporting_interval {
                 let joining = std::mem::take(&mut self.joining.lock().window);
-                if self.request.detailed {
-                    let count = Count {
-                        records: self.count.records - before.records,
-                        bytes: self.count.bytes - before.bytes,
-                    };
-                    let stretch = PeriodStats {
-                        count,
+                if self.request.report.detailed {
+                    let period = PeriodStats {
+                        count: self.count.since(before),
                         elapsed,
                         joining,
                     };
                     // `suspend` prints above the progress bar without leaving a stale copy of it.
                     match progress {
-                        Some(bar) => bar.suspend(|| self.window(session, &stretch))?,
-                        None => self.window(session, &stretch)?,
+                        Some(bar) => bar.suspend(|| self.window(session, &period))?,
+                        None => self.window(session, &period)?,
                     }
                 }
                 (reported, before) = (now, self.count);
@@ -378,12 +335,7 @@ impl ConsumeLoop<'_> {
             if let Some(bar) = progress
                 && now - shown >= REDRAW_INTERVAL
             {
-                let all = PeriodStats {
-                    count: self.count,
-                    elapsed: began.elapsed(),
-                    joining: Duration::ZERO,
-                };
-                let (mib, records) = all.rates(all.elapsed);
+                let (mib, records) = self.count.rates(began.elapsed());
                 bar.set_position(self.count.records);
                 bar.set_message(format!(
                     "{} records/s, {} MB/s",
@@ -401,7 +353,7 @@ impl ConsumeLoop<'_> {
         if session.format() == Format::Json {
             print_json(session, &window.to_json("window"))?;
         } else {
-            let moment = self.request.date_format.format_zoned(&Zoned::now());
+            let moment = self.request.report.date_format.format_zoned(&Zoned::now());
             writeln!(session.out, "{moment}, 0, {}", window.columns(self.count))?;
         }
         Ok(session.out.flush()?)
@@ -418,13 +370,13 @@ mod tests {
             records: 300,
             bytes: 3 << 20,
         };
-        let stretch = PeriodStats {
+        let period = PeriodStats {
             count,
             elapsed: Duration::from_secs(2),
             joining: Duration::from_millis(500),
         };
         assert_eq!(
-            stretch.columns(count),
+            period.columns(count),
             "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000"
         );
         let all = Count {
@@ -432,19 +384,19 @@ mod tests {
             bytes: 9 << 20,
         };
         assert_eq!(
-            stretch.columns(all),
+            period.columns(all),
             "9.0000, 1.5000, 900, 150.0000, 500, 1500, 2.0000, 200.0000"
         );
         let joining_only = PeriodStats {
             joining: Duration::from_secs(3),
-            ..stretch
+            ..period
         };
         assert!(
             joining_only
                 .columns(count)
                 .ends_with(", 3000, 0, 0.0000, 0.0000")
         );
-        let json = stretch.to_json("window");
+        let json = period.to_json("window");
         assert_eq!(
             (&json["fetchSeconds"], &json["fetchRecordsPerSecond"]),
             (&json!(1.5), &json!(200.0))

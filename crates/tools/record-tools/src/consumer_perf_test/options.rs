@@ -4,21 +4,19 @@
 //! `max.partition.fetch.bytes`, …). Here the configuration file may set them, unless
 //! `KAFKA_CLI_COMPAT` is set. Source: `ConsumerPerformance.ConsumerPerfOptions`.
 
-use std::time::Duration;
-
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, file, flag, optional_value, value};
+use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
-use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_client::{ClientConfig, ClientKind};
-use ottla_java::time::SimpleDateFormat;
+use ottla_client::ClientConfig;
 use ottla_wire::common::random::Random;
 
+use super::common::options::{
+    ConfigTemplate, Limits, ReportOptions, consumer_args, require_exactly_one, test_args,
+    timeout_arg,
+};
+
 pub(super) const CLIENT_ID: &str = "perf-consumer-client";
-pub(crate) const TIMEOUT_MS: i64 = 10_000;
-pub(crate) const REPORTING_INTERVAL_MS: i64 = 5000;
-pub(crate) const DATE_FORMAT: &str = "yyyy-MM-dd HH:mm:ss:SSS";
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-consumer-perf-test", "Measure consumer throughput")
@@ -32,11 +30,7 @@ pub(super) fn command() -> Command {
                 "Read all topics that match a regular expression",
             ),
             value("num-records", "N", "Number of records to read"),
-            optional_value(
-                "timeout",
-                "MS",
-                "Exit if no record arrives for this long. The default is 10000",
-            ),
+            timeout_arg(),
             flag(
                 "from-latest",
                 "Start at the end of the topic. Applies only if the group has no committed offsets",
@@ -45,21 +39,8 @@ pub(super) fn command() -> Command {
                 "show-detailed-stats",
                 "Report at every interval. Replaces the final summary; see --reporting-interval",
             ),
-            value(
-                "reporting-interval",
-                "MS",
-                "Interval between reports [default: 5000]",
-            ),
-            flag("hide-header", "Omit the header row"),
-            value(
-                "date-format",
-                "PATTERN",
-                "Timestamp format, as a Java SimpleDateFormat pattern [default: yyyy-MM-dd \
-                 HH:mm:ss:SSS]",
-            ),
-            flag("print-metrics", "Print client metrics at the end"),
-            value("messages", "N", "Deprecated alias for --num-records").hide(true),
         ])
+        .args(test_args())
         .next_help_heading("Consumer")
         .args([
             value("group", "GROUP", "Consumer group ID [default: a new group]"),
@@ -69,18 +50,8 @@ pub(super) fn command() -> Command {
                 "Maximum bytes per partition in a fetch (max.partition.fetch.bytes) [default: \
                  1048576]",
             ),
-            value(
-                "socket-buffer-size",
-                "BYTES",
-                "Socket receive buffer size (receive.buffer.bytes) [default: 2097152]",
-            ),
-            value(
-                "command-property",
-                "NAME=VALUE",
-                "Set a consumer property. Overrides --command-config; may be repeated",
-            ),
-            file("consumer.config", "Deprecated alias for --command-config").hide(true),
         ])
+        .args(consumer_args())
         .after_help(
             "Examples:\n  kafka-consumer-perf-test --bootstrap-server localhost:9092 --topic test \
              --num-records 1000000\n  kafka-consumer-perf-test --bootstrap-server localhost:9092 \
@@ -98,33 +69,9 @@ pub(super) enum Topics {
 #[derive(Clone, Debug)]
 pub(super) struct PerfArgs {
     pub(super) topics: Topics,
-    pub(super) records: u64,
-    pub(super) timeout: Duration,
-    pub(super) reporting_interval: Duration,
-    pub(super) detailed: bool,
-    pub(super) header: bool,
-    pub(super) date_format: SimpleDateFormat,
-    pub(super) print_metrics: bool,
+    pub(super) limits: Limits,
+    pub(super) report: ReportOptions,
     pub(super) config: ClientConfig,
-}
-
-pub(crate) fn require_exactly_one(options: &Options, names: [&str; 2]) -> Result<(), Usage> {
-    let given = names.iter().filter(|name| options.has(name)).count();
-    if given == 1 {
-        return Ok(());
-    }
-    let [one, other] = names;
-    let kafkas = format!("Exactly one of the following arguments is required: [{one}], [{other}]");
-    Err(options.mistake(
-        kafkas,
-        match given {
-            0 => format!(
-                "--{} is missing",
-                if one == "include" { "topic" } else { other }
-            ),
-            _ => format!("--{one} and --{other} cannot be used together"),
-        },
-    ))
 }
 
 impl PerfArgs {
@@ -133,124 +80,37 @@ impl PerfArgs {
             options.require("bootstrap-server")?;
         }
         require_exactly_one(options, ["include", "topic"])?;
-        require_exactly_one(options, ["messages", "num-records"])?;
-        options.conflict("consumer.config", &["command-config"])?;
-        for (old, new) in [
-            ("messages", "num-records"),
-            ("consumer.config", "command-config"),
-        ] {
-            if options.has(old) {
-                session.deprecated(&format!(
-                    "Warning: --{old} is deprecated. Use --{new} instead."
-                ))?;
-            }
-        }
-        let records = options
-            .parsed::<i64>("num-records")?
-            .or(options.parsed("messages")?)
-            .unwrap_or_default();
-        if records <= 0 && !session.compat() {
-            return Err(Usage(format!("--num-records must be at least 1, not {records}")).into());
-        }
-        let timeout_ms = match options.value("timeout")? {
-            Some("") | None => TIMEOUT_MS,
-            Some(_) => options.parsed("timeout")?.unwrap_or(TIMEOUT_MS),
-        };
-        let interval_ms = options
-            .parsed::<i64>("reporting-interval")?
-            .unwrap_or(REPORTING_INTERVAL_MS);
-        if interval_ms <= 0 {
-            let ours = format!("--reporting-interval must be at least 1, not {interval_ms}");
-            return Err(options
-                .mistake("Reporting interval must be greater than 0.", ours)
-                .into());
-        }
-        let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
-        let date_format = SimpleDateFormat::new(pattern)
-            .map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
+
+        let limits = Limits::read(session, options)?;
+        let report = ReportOptions::read(options)?;
         let topics = match (options.value("topic")?, options.value("include")?) {
             (Some(topic), _) => Topics::One(topic.to_owned()),
             (None, pattern) => Topics::Matching(pattern.unwrap_or_default().to_owned()),
         };
+
         Ok(PerfArgs {
             topics,
-            records: records.max(0).unsigned_abs(),
-            timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs()),
-            reporting_interval: Duration::from_millis(interval_ms.unsigned_abs()),
-            detailed: options.has("show-detailed-stats"),
-            header: !options.has("hide-header"),
-            date_format,
-            print_metrics: options.has("print-metrics"),
+            limits,
+            report,
             config: config(session, options)?,
         })
     }
 }
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
-    let compat = session.compat();
-    let mut builder = connect::client_builder(
-        session,
-        options,
-        ClientKind::Consumer,
-        ["command-config", "consumer.config"],
-    )?;
-    for property in options.values("command-property") {
-        let (name, value) = property.split_once('=').unwrap_or((property, ""));
-        builder = builder.property(name, value);
-    }
     let group = format!("perf-consumer-{}", Random::from_entropy().below(100_000));
-    let number = |name: &str| {
-        Ok::<_, Usage>(
-            options
-                .parsed::<i32>(name)?
-                .map(|number| number.to_string()),
-        )
-    };
-    // Entries are (property, flag value, default in Kafka's tool).
-    let settings = [
-        (
-            "group.id",
-            options.value("group")?.map(str::to_owned),
-            group.as_str(),
-        ),
-        (
-            "receive.buffer.bytes",
-            number("socket-buffer-size")?,
-            "2097152",
-        ),
-        (
-            "max.partition.fetch.bytes",
-            number("fetch-size")?,
-            "1048576",
-        ),
-        (
-            "auto.offset.reset",
-            options.has("from-latest").then(|| "latest".to_owned()),
-            "earliest",
-        ),
-        ("check.crcs", None, "false"),
-    ];
-    for (property, given, otherwise) in &settings {
-        if let Some(value) = given.as_deref().or(compat.then_some(*otherwise)) {
-            builder = builder.flag(*property, value);
-        }
-    }
-    let mut config = builder
+    let reset = options.has("from-latest").then_some("latest");
+    let template = ConfigTemplate::read(session, options, &group, "max.partition.fetch.bytes")?
+        .with("auto.offset.reset", reset, "earliest");
+
+    let config = template
+        .builder
+        .clone()
         .build()
-        .map_err(ConnectError::from)?
-        .or_default("client.id", CLIENT_ID)
+        .and_then(|config| config.or_default("client.id", CLIENT_ID))
         .map_err(ConnectError::from)?;
-    for (property, _, otherwise) in &settings {
-        config = config
-            .or_default(property, otherwise)
-            .map_err(ConnectError::from)?;
-    }
-    if !compat {
-        // Reading must not create a topic.
-        config = config
-            .or_default("allow.auto.create.topics", "false")
-            .map_err(ConnectError::from)?;
-    }
+    let config = template.complete(config)?;
+
     session.print_config_warnings(config.warnings());
     Ok(config)
 }
@@ -258,6 +118,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::time::Duration;
 
     use super::*;
 
@@ -297,7 +158,11 @@ mod tests {
         );
         let request = read(&format!("{servers} --include t.* --messages 7 --timeout")).unwrap();
         assert_eq!(
-            (request.topics, request.records, request.timeout),
+            (
+                request.topics,
+                request.limits.records,
+                request.limits.timeout
+            ),
             (Topics::Matching("t.*".into()), 7, Duration::from_secs(10))
         );
     }
@@ -341,7 +206,7 @@ mod tests {
             assert_eq!(
                 request
                     .ok()
-                    .map(|request| request.date_format.format_zoned(&moment)),
+                    .map(|request| request.report.date_format.format_zoned(&moment)),
                 text,
                 "{line}"
             );

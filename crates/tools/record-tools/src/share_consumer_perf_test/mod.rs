@@ -16,7 +16,7 @@ use anyhow::Context;
 use jiff::Zoned;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
-use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
@@ -24,12 +24,12 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::share_consumer::ShareConsumer;
 use ottla_wire::internal::java::number::fixed;
-use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::console_share_consumer::unwrap_client_error;
+use super::consumer_perf_test::common::{self, Count, POLL_TIMEOUT};
 use super::latencies::rounded;
 use super::metrics::{self, Metric};
 use options::PerfArgs;
@@ -41,34 +41,17 @@ pub const TOOL: Tool = Tool {
     run,
 };
 
-const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time limit for committing the last records.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The consumer close timeout, as in Kafka's tool.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
-const MIB: f64 = 1_048_576.0;
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = PerfArgs::read(session, options)?;
     // With several threads, fetching continues while records are counted.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(async {
-        let mut signals = Signals::listen().context("cannot listen for signals")?;
-        run_benchmark(session, request, &mut signals).await
-    });
-    runtime.shutdown_background();
-    result
-}
-
-/// The number and the size of the records that were read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Count {
-    records: u64,
-    bytes: u64,
+    common::run(2, async |signals| {
+        run_benchmark(session, request, signals).await
+    })
 }
 
 /// The records that were read during a period.
@@ -82,19 +65,16 @@ struct PeriodStats {
 impl PeriodStats {
     /// Returns mebibytes and records per second.
     fn rates(&self) -> (f64, f64) {
-        let seconds = self.elapsed.as_secs_f64();
-        (
-            self.count.bytes as f64 / MIB / seconds,
-            self.count.records as f64 / seconds,
-        )
+        self.count.rates(self.elapsed)
     }
 
     /// Formats Kafka's output columns, taking the totals from `all`.
     fn columns(&self, request: &PerfArgs, all: Count) -> anyhow::Result<String> {
         let to = self.from.checked_add(self.elapsed)?;
-        let [from, to] = [&self.from, &to].map(|moment| request.date_format.format_zoned(moment));
+        let [from, to] =
+            [&self.from, &to].map(|moment| request.report.date_format.format_zoned(moment));
         let (mib, records) = self.rates();
-        let amount = fixed(all.bytes as f64 / MIB, 4);
+        let amount = fixed(all.mebibytes(), 4);
         let millis = self.elapsed.as_millis();
         Ok(format!(
             "{from}, {to}, {amount}, {}, {}, {}, {millis}",
@@ -122,7 +102,7 @@ impl PeriodStats {
 struct Window {
     /// The consumer's number, counted from 0.
     consumer: usize,
-    stretch: PeriodStats,
+    period: PeriodStats,
     all: Count,
 }
 
@@ -132,7 +112,7 @@ async fn run_benchmark(
     signals: &mut Signals,
 ) -> anyhow::Result<Exit> {
     let request = Arc::new(request);
-    if request.header && session.format() != Format::Json {
+    if request.report.header && session.format() != Format::Json {
         let columns = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, \
                        data.consumed.in.nMsg, fetch.time.ms";
         writeln!(session.out, "{columns}")?;
@@ -163,14 +143,15 @@ async fn run_benchmark(
         tokio::select! {
             biased;
             Some(window) = reports.recv() => {
-                let Window { consumer, stretch, all } = window;
+                let Window { consumer, period, all } = window;
                 counts[consumer] = all;
-                if request.detailed && session.format() == Format::Json {
-                    let mut window = stretch.to_json("window");
+                if request.report.detailed && session.format() == Format::Json {
+                    let mut window = period.to_json("window");
                     window["consumer"] = json!(consumer + 1);
                     print_json(session, &window)?;
-                } else if request.detailed {
-                    writeln!(session.out, "{} for share consumer {}", stretch.columns(&request, all)?, consumer + 1)?;
+                } else if request.report.detailed {
+                    let columns = period.columns(&request, all)?;
+                    writeln!(session.out, "{columns} for share consumer {}", consumer + 1)?;
                 }
                 session.out.flush()?;
             }
@@ -184,7 +165,7 @@ async fn run_benchmark(
             },
             exit = signals.next() => {
                 // Stop the readers after their current poll, so that all their records are counted.
-                total.fetch_max(request.records, Ordering::Relaxed);
+                total.fetch_max(request.limits.records, Ordering::Relaxed);
                 interrupted = Some(exit);
             }
         }
@@ -204,7 +185,7 @@ async fn run_benchmark(
             .for_each(|consumer| consumer.commit_async());
     }
     let timed_out = interrupted.is_none()
-        && counts.iter().map(|count| count.records).sum::<u64>() < request.records;
+        && counts.iter().map(|count| count.records).sum::<u64>() < request.limits.records;
     print_results(
         session,
         &request,
@@ -221,11 +202,7 @@ async fn run_benchmark(
         closing.spawn(async move { consumer.close(CLOSE_TIMEOUT).await });
     }
     while closing.join_next().await.is_some() {}
-    match interrupted {
-        Some(exit) => Ok(exit),
-        None if timed_out && !session.compat() => Ok(Exit::FAILURE),
-        None => Ok(Exit::SUCCESS),
-    }
+    Ok(common::exit_code(session, interrupted, timed_out))
 }
 
 /// Prints the results. `time` is the duration of the whole test.
@@ -249,10 +226,9 @@ fn print_results(
     if session.format() == Format::Json {
         let mut result = of(all).to_json("total");
         result["timedOut"] = json!(timed_out);
-        let by_consumer = counts
-            .iter()
-            .enumerate()
-            .map(|(number, count)| json!({"clientId": client_id(number), "records": count.records, "bytes": count.bytes}));
+        let by_consumer = counts.iter().enumerate().map(|(number, count)| {
+            json!({"clientId": client_id(number), "records": count.records, "bytes": count.bytes})
+        });
         result["consumers"] = by_consumer.collect();
         print_json(session, &result)?;
         return Ok(session.out.flush()?);
@@ -268,16 +244,10 @@ fn print_results(
         }
     }
     if timed_out {
-        let limit = request.timeout.as_millis();
-        let rule = "You can use the --timeout option to increase the timeout.";
-        writeln!(
-            session.out,
-            "WARNING: Exiting before consuming the expected number of records: timeout ({limit} \
-             ms) exceeded. {rule}"
-        )?;
+        common::print_timeout_warning(session, request.limits.timeout)?;
     }
     writeln!(session.out, "{}", of(all).columns(request, all)?)?;
-    if request.print_metrics {
+    if request.report.print_metrics {
         for (number, count) in counts.iter().enumerate() {
             let id = client_id(number);
             let tags = [("client-id", id.as_str())];
@@ -300,32 +270,20 @@ async fn connect(
 ) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
     let mut consumers = Vec::new();
     for config in &request.configs {
-        let consumer =
-            connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout))
-                .await
-                .map_err(unwrap_client_error)?;
+        let consumer = connect::connect_or_defer::<ShareConsumer>(
+            session,
+            config,
+            Some(request.limits.timeout),
+        )
+        .await
+        .map_err(unwrap_client_error)?;
         consumers.push(Arc::new(consumer));
     }
-    if !session.compat() {
-        match consumers[0]
-            .cluster()
-            .topic(&request.topic, AutoCreate::Never)
-            .await
-        {
-            Ok(_) => {}
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(
-                    Failure::new(format!("topic '{}' does not exist", request.topic))
-                        .with_code(ErrorCode::UnknownTopicOrPartition)
-                        .into(),
-                );
-            }
-            Err(error) => {
-                return Err(
-                    anyhow::Error::from(error).context(format!("topic '{}'", request.topic))
-                );
-            }
-        }
+    let cluster = consumers[0].cluster();
+    if !session.compat()
+        && let Err(error) = cluster.topic(&request.topic, AutoCreate::Never).await
+    {
+        return Err(common::topic_error(&request.topic, error.into()));
     }
     for consumer in &consumers {
         consumer.subscribe([request.topic.as_str()]);
@@ -347,8 +305,8 @@ impl Reader {
         let (mut last_read, mut reported, mut reported_at) =
             (Instant::now(), Instant::now(), Zoned::now());
         let (mut count, mut before) = (Count::default(), Count::default());
-        while self.total.load(Ordering::Relaxed) < self.request.records
-            && last_read.elapsed() <= self.request.timeout
+        while self.total.load(Ordering::Relaxed) < self.request.limits.records
+            && last_read.elapsed() <= self.request.limits.timeout
         {
             let records = self
                 .consumer
@@ -369,21 +327,17 @@ impl Reader {
             self.total
                 .fetch_add(records.len() as u64, Ordering::Relaxed);
             let elapsed = last_read - reported;
-            if elapsed >= self.request.reporting_interval {
-                let read = Count {
-                    records: count.records - before.records,
-                    bytes: count.bytes - before.bytes,
-                };
+            if elapsed >= self.request.limits.reporting_interval {
                 let now = Zoned::now();
-                let stretch = PeriodStats {
+                let period = PeriodStats {
                     from: std::mem::replace(&mut reported_at, now),
                     elapsed,
-                    count: read,
+                    count: count.since(before),
                 };
                 // Ignore errors: the receiver is dropped if another reader fails.
                 let _ = windows.send(Window {
                     consumer: self.number,
-                    stretch,
+                    period,
                     all: count,
                 });
                 (reported, before) = (last_read, count);
@@ -399,7 +353,7 @@ mod tests {
 
     #[test]
     fn rates_cover_only_the_reporting_period() {
-        let stretch = PeriodStats {
+        let period = PeriodStats {
             from: Zoned::now(),
             elapsed: Duration::from_secs(2),
             count: Count {
@@ -407,8 +361,8 @@ mod tests {
                 bytes: 3 << 20,
             },
         };
-        assert_eq!(stretch.rates(), (1.5, 150.0));
-        let json = stretch.to_json("total");
+        assert_eq!(period.rates(), (1.5, 150.0));
+        let json = period.to_json("total");
         assert_eq!(
             (
                 &json["records"],
