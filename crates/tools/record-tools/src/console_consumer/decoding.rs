@@ -9,6 +9,7 @@ use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_
 
 use super::filter::Filter;
 use super::formatter::FormatError;
+use super::mode::Mode;
 use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;
 use crate::to_print::{DataFormat, PrintableRecord};
@@ -30,7 +31,7 @@ pub(crate) enum ErrorPolicy {
 /// The key and value decoders, and the decoded JSON of the current record.
 pub struct RecordDecoder {
     pub(crate) decoders: [Option<Decoder>; 2],
-    tolerance: ErrorPolicy,
+    policy: ErrorPolicy,
     texts: [Vec<u8>; 2],
     shown: [DataFormat; 2],
     /// Why the current record is shown as bytes.
@@ -45,10 +46,10 @@ pub struct RecordDecoder {
 }
 
 impl RecordDecoder {
-    pub(crate) fn new(decoders: [Option<Decoder>; 2], tolerance: ErrorPolicy) -> RecordDecoder {
+    pub(crate) fn new(decoders: [Option<Decoder>; 2], policy: ErrorPolicy) -> RecordDecoder {
         RecordDecoder {
             decoders,
-            tolerance,
+            policy,
             texts: Default::default(),
             shown: [DataFormat::Bytes; 2],
             problem: None,
@@ -61,8 +62,8 @@ impl RecordDecoder {
 
     /// Lets a tool that skips errors skip the records that Confluent's formatters cannot print.
     pub(crate) fn skip_errors(&mut self) {
-        if self.tolerance == ErrorPolicy::Named {
-            self.tolerance = ErrorPolicy::Refused;
+        if self.policy == ErrorPolicy::Named {
+            self.policy = ErrorPolicy::Refused;
         }
     }
 
@@ -70,29 +71,33 @@ impl RecordDecoder {
     pub fn decode(&mut self, record: &PrintableRecord<'_>) -> bool {
         self.problem = None;
         self.unknown_fields = 0;
-        for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
-            self.shown[at] = DataFormat::Bytes;
-            let (Some(decoder), Some(bytes)) = (&self.decoders[at], bytes) else {
+
+        for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
+            self.shown[index] = DataFormat::Bytes;
+            let (Some(decoder), Some(bytes)) = (&self.decoders[index], bytes) else {
                 continue;
             };
-            self.texts[at].clear();
-            let part = PARTS[at].name();
-            match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[at]) {
+
+            self.texts[index].clear();
+            let part = PARTS[index].name();
+            match decoder.decode(record.topic, record.headers, bytes, &mut self.texts[index]) {
                 Ok(Decoded::Json { id, unknown_fields }) => {
-                    self.shown[at] = DataFormat::Json(id);
+                    self.shown[index] = DataFormat::Json(id);
                     self.unknown_fields += unknown_fields;
-                    if unknown_fields > 0 && std::mem::take(&mut self.warns_of_unknown_fields[at]) {
-                        decoder.notices().warn(&unknown_fields_notice(PARTS[at]));
+                    if unknown_fields > 0
+                        && std::mem::take(&mut self.warns_of_unknown_fields[index])
+                    {
+                        decoder.notices().warn(&unknown_fields_notice(PARTS[index]));
                     }
                 }
                 Ok(Decoded::Miss) => return false,
-                Ok(Decoded::NoSchema) if self.tolerance == ErrorPolicy::Mixed => {}
+                Ok(Decoded::NoSchema) if self.policy == ErrorPolicy::Mixed => {}
                 Ok(Decoded::NoSchema) => {
                     self.problem = Some(format!("its {part} has no schema id"))
                 }
                 // A small serialized long looks like schema id 0, which registries never assign.
                 Err(error)
-                    if self.tolerance == ErrorPolicy::Mixed
+                    if self.policy == ErrorPolicy::Mixed
                         && error.is_not_found()
                         && bytes.starts_with(&[0; 5]) => {}
                 Err(error) => self.problem = Some(format!("its {part} cannot be decoded: {error}")),
@@ -111,19 +116,14 @@ impl RecordDecoder {
             let Some(id) = decoder.missing(record.topic, record.headers, bytes) else {
                 continue;
             };
+
             decoder.fetch(record.topic, id).await;
             if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
                 && is_registry_failure(&error, id)
             {
-                let PrintableRecord {
-                    topic,
-                    partition,
-                    offset,
-                    ..
-                } = record;
                 let text = format!(
-                    "stopped before offset {offset} of {topic}-{partition}: {error}; --decode \
-                     never prints the bytes"
+                    "stopped before offset {} of {}-{}: {error}; --decode never prints the bytes",
+                    record.offset, record.topic, record.partition
                 );
                 return Err(FormatError::new(text).into());
             }
@@ -142,6 +142,7 @@ impl RecordDecoder {
         else {
             return Ok(());
         };
+
         // Id 0 is never assigned, so a working registry responds with "not found".
         let id = SchemaId::Id(0);
         match registry.schema(id, Some(&format!("{topic}-value"))).await {
@@ -161,7 +162,7 @@ impl RecordDecoder {
     /// Prints the decoders' pending warnings, calling `clear_for_output` first.
     pub(crate) fn print_warnings(&self, session: &mut Session, mut clear_for_output: impl FnMut()) {
         for Notice { text, is_hint } in self.notices() {
-            if !(is_hint && (session.quiet() || session.compat())) {
+            if !is_hint || (Mode::of(session).prints_hints && !session.quiet()) {
                 clear_for_output();
                 session.warn(text);
             }
@@ -191,6 +192,7 @@ impl RecordDecoder {
         let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else {
             return Ok(filter.passes(record).unwrap_or(true));
         };
+
         decoding.fetch_and_decode(record).await?;
         Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
     }
@@ -202,25 +204,21 @@ impl RecordDecoder {
         record: &PrintableRecord<'a>,
     ) -> Result<PrintableRecord<'a>, FormatError> {
         if let Some(problem) = self.problem.take() {
-            if self.tolerance == ErrorPolicy::Refused {
+            if self.policy == ErrorPolicy::Refused {
                 return Err(FormatError::new(problem));
             }
+
             self.failures += 1;
             if self.failures <= MAX_REPORTED_ERRORS {
-                let PrintableRecord {
-                    topic,
-                    partition,
-                    offset,
-                    ..
-                } = record;
                 session.warn(format_args!(
-                    "the record at offset {offset} of {topic}-{partition} is shown as bytes: \
-                     {problem}"
+                    "the record at offset {} of {}-{} is shown as bytes: {problem}",
+                    record.offset, record.topic, record.partition
                 ));
             } else if self.failures == MAX_REPORTED_ERRORS + 1 {
                 session.warn("further records that cannot be decoded are only counted");
             }
         }
+
         self.unprinted.add(record, self.unknown_fields);
         Ok(self.view(record))
     }
@@ -244,8 +242,9 @@ impl RecordDecoder {
 
     /// Returns the current record with its decoded parts replaced by JSON.
     pub fn view<'a>(&'a self, record: &PrintableRecord<'a>) -> PrintableRecord<'a> {
-        let text =
-            |at: usize| (self.shown[at] != DataFormat::Bytes).then_some(self.texts[at].as_slice());
+        let text = |index: usize| {
+            (self.shown[index] != DataFormat::Bytes).then_some(self.texts[index].as_slice())
+        };
         PrintableRecord {
             key: text(0).or(record.key),
             value: text(1).or(record.value),
@@ -256,10 +255,9 @@ impl RecordDecoder {
 
     /// Prints the totals of undecodable records (unless each was reported) and of omitted fields.
     pub(crate) fn conclude(&self, session: &mut Session) {
-        self.unprinted
-            .notice("the output leaves out")
-            .into_iter()
-            .for_each(|notice| session.warn(notice));
+        if let Some(notice) = self.unprinted.notice("the output leaves out") {
+            session.warn(notice);
+        }
         if self.failures > MAX_REPORTED_ERRORS {
             session.warn(format_args!(
                 "{} records could not be decoded",

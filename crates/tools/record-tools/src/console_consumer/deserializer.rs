@@ -66,6 +66,7 @@ impl Deserializer {
                 .find(|(known, _)| *known == name)
                 .map(|(_, found)| *found)
         };
+
         match class.strip_prefix(PACKAGE) {
             Some(name) => find(name).filter(|found| !found.is_byte_encoding()),
             None if strict => None,
@@ -90,13 +91,6 @@ impl Deserializer {
 
     /// Serializes `text`: the inverse of this deserializer.
     pub fn bytes_of(self, text: &str) -> Option<Vec<u8>> {
-        let byte = |digits: &[u8]| match digits {
-            [high, low] => {
-                u8::try_from(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?)
-                    .ok()
-            }
-            _ => None,
-        };
         Some(match self {
             Deserializer::String | Deserializer::ByteArray => text.into(),
             Deserializer::Short => text.parse::<i16>().ok()?.to_be_bytes().into(),
@@ -111,7 +105,7 @@ impl Deserializer {
                 .unwrap_or(text)
                 .as_bytes()
                 .chunks(2)
-                .map(byte)
+                .map(hex_byte)
                 .collect::<Option<_>>()?,
             Deserializer::Base64 => STANDARD.decode(text).ok()?,
             Deserializer::Bytes => {
@@ -119,7 +113,7 @@ impl Deserializer {
                 let mut bytes = parts.next()?.to_vec();
                 for part in parts {
                     let (digits, rest) = part.split_at_checked(2)?;
-                    bytes.push(byte(digits)?);
+                    bytes.push(hex_byte(digits)?);
                     bytes.extend_from_slice(rest);
                 }
                 bytes
@@ -144,33 +138,25 @@ impl Deserializer {
             ))
         };
         let invalid = |text: String| Err(FormatError::new(text));
+
         match self {
             Deserializer::ByteArray => out.extend_from_slice(bytes),
             Deserializer::String => match std::str::from_utf8(bytes) {
                 Ok(_) => out.extend_from_slice(bytes),
                 Err(_) => out.extend_from_slice(String::from_utf8_lossy(bytes).as_bytes()),
             },
-            Deserializer::Short => append(
-                out,
-                format_args!(
-                    "{}",
-                    i16::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
-                ),
-            ),
-            Deserializer::Integer => append(
-                out,
-                format_args!(
-                    "{}",
-                    i32::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
-                ),
-            ),
-            Deserializer::Long => append(
-                out,
-                format_args!(
-                    "{}",
-                    i64::from_be_bytes(bytes.try_into().map_err(wrong_size)?)
-                ),
-            ),
+            Deserializer::Short => {
+                let number = i16::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
+                append(out, format_args!("{number}"));
+            }
+            Deserializer::Integer => {
+                let number = i32::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
+                append(out, format_args!("{number}"));
+            }
+            Deserializer::Long => {
+                let number = i64::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
+                append(out, format_args!("{number}"));
+            }
             Deserializer::Float => {
                 let number = f32::from_be_bytes(bytes.try_into().map_err(wrong_size)?);
                 out.extend_from_slice(java_number::float(number).as_bytes());
@@ -238,9 +224,19 @@ impl Deserializer {
     }
 }
 
-fn append(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
+pub(super) fn append(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
     out.write_fmt(text)
         .expect("a Vec takes all that is written");
+}
+
+/// Parses exactly two hexadecimal digits.
+fn hex_byte(digits: &[u8]) -> Option<u8> {
+    let [high, low] = digits else {
+        return None;
+    };
+    let high = char::from(*high).to_digit(16)?;
+    let low = char::from(*low).to_digit(16)?;
+    u8::try_from(high * 16 + low).ok()
 }
 
 /// Returns the lower-case form of a UUID that was sent as text.
@@ -251,6 +247,7 @@ fn uuid(bytes: &[u8]) -> Option<String> {
     if parts.len() != widths.len() {
         return None;
     }
+
     // Like Java, zero-pad UUID groups that are too short.
     let filled: Option<Vec<String>> = parts
         .iter()

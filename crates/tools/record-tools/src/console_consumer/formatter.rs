@@ -13,7 +13,7 @@ use bytes::Bytes;
 use columns::Columns;
 pub(super) use columns::named_deserializers;
 
-use ottla_cli::exit::Usage;
+use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_wire::common::suggest;
 
@@ -33,6 +33,21 @@ impl FormatError {
     pub(crate) fn new(message: String) -> FormatError {
         FormatError(message)
     }
+}
+
+/// Returns the error for a record that cannot be printed, with its offset and partition.
+pub(crate) fn with_record_position(
+    record: &PrintableRecord<'_>,
+    error: FormatError,
+) -> anyhow::Error {
+    let position = format!(
+        "the record at offset {} of {}-{} cannot be printed",
+        record.offset, record.topic, record.partition
+    );
+    let cause = Failure::new(format!("{position}: {error}"))
+        .with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
+
+    anyhow::Error::from(cause).context(error).context(position)
 }
 
 #[derive(Clone, Debug)]
@@ -84,38 +99,39 @@ pub fn names() -> String {
 
 impl Formatter {
     /// Creates a formatter by class name. The package is optional, since it varies between Kafka
-    /// versions. `compat` also reproduces Kafka's quirks.
+    /// versions. With `kafka_quirks`, it is required except for the default formatter, and the
+    /// formatter behaves exactly like Kafka's.
     pub(crate) fn new(
         class: &str,
         properties: &BTreeMap<String, String>,
-        compat: bool,
+        kafka_quirks: bool,
         warn: &mut dyn FnMut(String),
     ) -> anyhow::Result<Formatter> {
-        let former = class
-            .starts_with("kafka.")
-            .then(|| class.rsplit(['.', '$']).next())
-            .flatten();
         let name = match class.strip_prefix(PACKAGE) {
             Some(name) => Some(name),
-            None if compat => Some(class).filter(|class| *class == NAMES[0]),
-            None => former.or(Some(class)),
+            None if kafka_quirks => Some(class).filter(|class| *class == NAMES[0]),
+            // Older versions of Kafka have these classes in packages below `kafka`.
+            None if class.starts_with("kafka.") => class.rsplit(['.', '$']).next(),
+            None => Some(class),
         };
+
         // Kafka writes these records without a separator.
-        let line_end: &[u8] = if compat { b"" } else { b"\n" };
+        let line_end: &[u8] = if kafka_quirks { b"" } else { b"\n" };
         let coordinator = |kind| Formatter::Coordinator(kind, line_end);
+
         Ok(match name.unwrap_or_default() {
             "DefaultMessageFormatter" => {
-                Formatter::Default(Columns::new(properties, compat, warn)?)
+                Formatter::Default(Columns::new(properties, kafka_quirks, warn)?)
             }
             "LoggingMessageFormatter" => {
-                Formatter::Logging(Columns::new(properties, compat, warn)?)
+                Formatter::Logging(Columns::new(properties, kafka_quirks, warn)?)
             }
             "NoOpMessageFormatter" => Formatter::NoOp,
             "OffsetsMessageFormatter" => coordinator(Kind::Offsets),
             "GroupMetadataMessageFormatter" => coordinator(Kind::GroupMetadata),
             "ShareGroupMessageFormatter" => coordinator(Kind::ShareGroup),
             "TransactionLogMessageFormatter" => coordinator(Kind::TransactionLog),
-            _ if compat => return Err(Usage::new(class).into()),
+            _ if kafka_quirks => return Err(Usage::new(class).into()),
             _ => {
                 let near = suggest::closest(class.rsplit('.').next().unwrap_or(class), NAMES);
                 let near = near
@@ -130,38 +146,39 @@ impl Formatter {
     pub(super) fn from_template(
         template: &str,
         mut properties: BTreeMap<String, String>,
-        compat: bool,
+        kafka_quirks: bool,
         warn: &mut dyn FnMut(String),
     ) -> anyhow::Result<Formatter> {
         let parts =
             template::parse(template).map_err(|reason| Usage(format!("--format: {reason}")))?;
-        let of_columns = |key: &str| {
+
+        let is_column_property = |key: &str| {
             key.starts_with("print.") || matches!(key, "key.separator" | "line.separator")
         };
-        if let Some(key) = properties.keys().find(|key| of_columns(key)) {
+        if let Some(key) = properties.keys().find(|key| is_column_property(key)) {
             return Err(Usage(format!(
                 "{key} cannot be used with --format, which defines the output"
             ))
             .into());
         }
+
         let null_header = properties
             .get("null.literal")
             .map_or(template::NULL_HEADER, String::as_str)
             .as_bytes()
             .to_vec();
         properties.entry("null.literal".to_owned()).or_default();
+
         // The template comes from the user, so its colour codes may reach the terminal unescaped.
         let parts = parts
             .into_iter()
-            .map(|part| {
-                if let Part::Text(text) = &part {
-                    Part::Text(mark_trusted_bytes(text))
-                } else {
-                    part
-                }
+            .map(|part| match &part {
+                Part::Text(text) => Part::Text(mark_trusted_bytes(text)),
+                Part::Field(_) => part,
             })
             .collect();
-        let mut columns = Columns::new(&properties, compat, warn)?;
+
+        let mut columns = Columns::new(&properties, kafka_quirks, warn)?;
         columns.null_header = null_header;
         Ok(Formatter::Template(parts, columns))
     }
@@ -187,6 +204,7 @@ impl Formatter {
         let Formatter::Template(parts, columns) = self else {
             return false;
         };
+
         let has = |field| parts.contains(&Part::Field(field));
         columns.null_literal.is_empty()
             && has(Field::Value)
@@ -213,6 +231,7 @@ impl Formatter {
         let Formatter::Template(parts, _) = self else {
             return matches!(self, Formatter::Json);
         };
+
         [
             Field::KeyLength,
             Field::ValueLength,
@@ -242,7 +261,7 @@ impl Formatter {
         | Formatter::Logging(columns)
         | Formatter::Verbose(columns) = self
         {
-            columns.look = Some(TerminalStyle::new(has_color));
+            columns.style = Some(TerminalStyle::new(has_color));
         }
     }
 
@@ -293,8 +312,8 @@ impl Formatter {
             Formatter::Logging(columns) => {
                 columns.write(record, out)?;
                 let text = |bytes: Option<&[u8]>| {
-                    bytes.map_or(Cow::from("null"), |it| {
-                        String::from_utf8_lossy(it).into_owned().into()
+                    bytes.map_or(Cow::from("null"), |bytes| {
+                        String::from_utf8_lossy(bytes).into_owned().into()
                     })
                 };
                 tracing::info!(
@@ -308,8 +327,8 @@ impl Formatter {
             }
             Formatter::NoOp => Ok(()),
             Formatter::Coordinator(kind, line_end) => {
-                let [key, value] =
-                    [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
+                let key = record.key.map(Bytes::copy_from_slice);
+                let value = record.value.map(Bytes::copy_from_slice);
                 kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
             }
             Formatter::Json => {

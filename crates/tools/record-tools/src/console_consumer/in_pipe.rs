@@ -23,13 +23,13 @@ impl UnreadOutput {
         if bytes == 0 {
             return;
         }
+
         self.writes.push_back((bytes, offsets));
         self.bytes += bytes;
-        while let Some(oldest) = self
-            .writes
-            .front()
-            .map(|(bytes, _)| *bytes)
-            .filter(|oldest| self.bytes - oldest >= MAX_UNREAD_BYTES)
+
+        // Forget a write once the later ones are too large for it to be still unread.
+        while let Some(&(oldest, _)) = self.writes.front()
+            && self.bytes - oldest >= MAX_UNREAD_BYTES
         {
             self.writes.pop_front();
             self.bytes -= oldest;
@@ -37,9 +37,10 @@ impl UnreadOutput {
     }
 
     /// Returns each partition's first offset that the pipe's reader may not have consumed.
-    pub(super) fn offsets(self) -> Offsets {
+    pub(super) fn take_offsets(&mut self) -> Offsets {
+        // Older writes come last, so that their offsets replace those of newer ones.
         let mut first = Offsets::new();
-        for (_, offsets) in self.writes.into_iter().rev() {
+        for (_, offsets) in self.writes.drain(..).rev() {
             first.extend(offsets);
         }
         first

@@ -6,18 +6,22 @@ use ottla_wire::common::escape::shell_word;
 use serde_json::Value;
 
 use super::deserializer::Deserializer;
+use super::mode::Mode;
 use crate::readable;
 use crate::to_print::{DataFormat, PrintableRecord};
 
-/// Returns the value of `--key` if it names a deserializer, since `--key` used to abbreviate
-/// `--key-deserializer`. Does not apply in compatibility mode or to `ottla consume`.
-pub(super) fn as_deserializer_name(options: &Options, compat: bool) -> Option<&str> {
+/// Returns the value of `--key` if it names a deserializer, since scripts may use `--key` as an
+/// abbreviation of `--key-deserializer`. Does not apply to Kafka's syntax or to `ottla consume`.
+pub(super) fn as_deserializer_name(options: &Options, mode: Mode) -> Option<&str> {
+    if mode.kafka_syntax || options.is_short() || options.has("key-deserializer") {
+        return None;
+    }
+
     let (_, value) = *options.occurrences(&["key"]).last()?;
-    let is_kafkas = Deserializer::parse(value, false)
+    let is_kafka_class = Deserializer::parse(value, false)
         .is_some_and(|deserializer| !deserializer.is_byte_encoding());
-    let is_class = is_kafkas || (value.contains('.') && value.ends_with("Deserializer"));
-    (!options.has("key-deserializer") && !compat && !options.is_short() && is_class)
-        .then_some(value)
+    let is_other_class = value.contains('.') && value.ends_with("Deserializer");
+    (is_kafka_class || is_other_class).then_some(value)
 }
 
 /// The key that `--key` searches for, and the state of the search.
@@ -36,19 +40,20 @@ pub(crate) struct KeySearch {
 impl KeySearch {
     pub(crate) fn new(text: &str, deserializer: Option<Deserializer>) -> Result<KeySearch, Usage> {
         let deserializer = deserializer.unwrap_or(Deserializer::String);
-        let wrong = || {
-            Usage(format!(
-                "--key '{text}' is not a valid value for {}",
-                deserializer.name()
-            ))
+        let Some(bytes) = deserializer.bytes_of(text) else {
+            let name = deserializer.name();
+            return Err(Usage(format!(
+                "--key '{text}' is not a valid value for {name}"
+            )));
         };
+
+        let mut decoded = vec![Value::from(text)];
+        decoded.extend(serde_json::from_str::<Value>(text).ok());
+
         Ok(KeySearch {
             text: text.to_owned(),
-            bytes: deserializer.bytes_of(text).ok_or_else(wrong)?,
-            decoded: [Value::from(text)]
-                .into_iter()
-                .chain(serde_json::from_str::<Value>(text).ok())
-                .collect(),
+            bytes,
+            decoded,
             is_text: deserializer == Deserializer::String,
             is_settled: false,
             has_met_binary_keys: false,
@@ -64,11 +69,13 @@ impl KeySearch {
         let Some((key, json)) = record.key.zip(decoded.key) else {
             return false;
         };
+
         let has_schema = decoded.shown[0] != DataFormat::Bytes;
         let is_match = key == self.bytes
             || (has_schema
                 && serde_json::from_slice(json)
                     .is_ok_and(|key: Value| self.decoded.contains(&key)));
+
         self.is_settled |= is_match;
         self.has_met_binary_keys =
             self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());
@@ -80,6 +87,7 @@ impl KeySearch {
         if std::mem::replace(&mut self.is_settled, true) {
             return None;
         }
+
         let mut notice = format!("found no record with the key {}", shell_word(&self.text));
         if let Some(partitions) = hashed {
             notice += &format!(

@@ -6,6 +6,11 @@
 //! both modes the tool joins a group only if the user names one; otherwise it reads the partitions
 //! directly.
 //!
+//! The path of a record: `options` parses the arguments, `reading` polls a consumer (or `remote`
+//! reads a bucket), `printer` filters, decodes and formats the record, and `writer` writes it to
+//! standard output. `outcome` then prints the closing messages. `mode` lists everything that
+//! `KAFKA_CLI_COMPAT` changes.
+//!
 //! Invariant: the tool commits only offsets of records that it has written to standard output; the
 //! group reads all other records again. Source: `ConsoleConsumer`.
 
@@ -18,7 +23,9 @@ pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;
 mod latest;
+mod mode;
 pub(crate) mod options;
+mod outcome;
 mod partitions;
 mod printer;
 pub(crate) mod printing;
@@ -42,20 +49,22 @@ use std::time::Duration;
 use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
-use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientConfig;
 use ottla_client::consumer::Consumer;
 use ottla_schema::SchemaType;
-use ottla_wire::protocol::error_code::ErrorCode;
 
 use decoding::RecordDecoder;
+use mode::Mode;
 use options::{ConsumerArgs, StartPosition};
+use outcome::EndReason;
+pub(crate) use outcome::{exit_unreachable, report_outcome};
 use partitions::{PartitionFinder, Source};
 use printer::Printer;
-use reading::{EndReason, ReadLoop};
+use reading::ReadLoop;
 use search::Search;
 use stop::{StopReason, StopSignal};
 use writer::Writer;
@@ -72,17 +81,20 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The close timeout after the user has pressed Ctrl-C.
 pub(crate) const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Runs the tool. With `confluents`, the default formatter is Confluent's for that format.
+/// Runs the tool. With `confluent_format`, the default formatter is Confluent's for that format.
 pub(crate) fn run(
     session: &mut Session,
     options: &Options,
-    confluents: Option<SchemaType>,
+    confluent_format: Option<SchemaType>,
 ) -> anyhow::Result<Exit> {
-    let (request, decoding, search) = match ConsumerArgs::read(session, options, confluents) {
-        Ok(request) => request,
-        Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
+    let mode = Mode::of(session);
+    let parsed = ConsumerArgs::read(session, options, mode, confluent_format);
+    let (request, decoding, search) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) if mode.kafka_errors => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
+
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -93,11 +105,13 @@ pub(crate) fn run(
         session.program().to_owned(),
         consume(session, &request, decoding, search),
     ));
+
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
+/// Connects, waits for the topic, reads it, and reports the outcome.
 async fn consume(
     session: &mut Session,
     request: &ConsumerArgs,
@@ -106,102 +120,126 @@ async fn consume(
 ) -> anyhow::Result<Exit> {
     let stop = StopSignal::listen()?;
     search.set_interrupt(&stop);
+
     if let Some(bucket) = &request.remote {
         let printer = Printer::new(session, request, &stop, decoding, search);
         return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
     }
+
+    let end_early =
+        |session: &mut Session, end| report_outcome(session, request.systest_events, 0, end);
+
     // A bounded read must not wait for a broker indefinitely.
-    let connect_timeout = request.timeout.or(request
+    let config = &request.config;
+    let bounded_timeout = request
         .has_fixed_end()
-        .then(|| connect::call_timeout(&request.config)));
+        .then(|| connect::call_timeout(config));
+    let timeout = request.timeout.or(bounded_timeout);
     let connected = tokio::select! {
-        consumer = connect::connect_within::<Consumer>(session, &request.config, connect_timeout) => consumer,
-        ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
+        consumer = connect::connect_within::<Consumer>(session, config, timeout) => consumer,
+        reason = stop.wait() => return end_early(session, EndReason::Stopped(reason)),
     };
-    let consumer = match connected.map_err(connect::unwrap_client_error) {
+    let mut consumer = match connected.map_err(connect::unwrap_client_error) {
         Ok(consumer) => consumer,
         Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
-    let finder = match PartitionFinder::new(
+
+    let exclude_internal = config.boolean("exclude.internal.topics");
+    let finder = PartitionFinder::new(
         &request.source,
         request.partitions.clone(),
-        request.config.boolean("exclude.internal.topics"),
-    ) {
-        Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, &request.config)),
+        exclude_internal,
+    );
+    let names_a_topic =
+        matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty());
+    let finder = match finder {
+        Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, config)),
         // Kafka's tool detects an invalid topic name only once it starts consuming.
-        Err(error)
-            if session.compat()
-                && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) =>
-        {
-            return report_outcome(session, request.systest_events, 0, EndReason::Failed(error));
+        Err(error) if request.mode.kafka_errors && names_a_topic => {
+            return end_early(session, EndReason::Failed(error));
         }
         Err(error) => return Err(error),
     };
-    let (mut consumer, mut start) = (consumer, request.start);
-    let mut found = None;
-    // Do not wait for the topic in compatibility mode: Kafka's tool joins the group first.
-    if !(request.by_group && session.compat()) {
-        let created = tokio::select! {
-            created = waiting::wait_for_topic(session, request, &consumer, &finder) => created,
-            ending = stop.wait() => Err(EndReason::Stopped(ending)),
-        };
-        let is_new;
-        (found, is_new) = match created {
-            Ok(outcome) => outcome,
-            Err(end) => return report_outcome(session, request.systest_events, 0, end),
-        };
-        // If the topic was created after the tool started, all its records are new.
-        if is_new && request.by_group {
-            consumer = consumer_from_earliest(session, request).await?;
-        } else if is_new && matches!(start, StartPosition::Configured | StartPosition::Latest) {
-            start = StartPosition::Earliest;
+
+    let waited = if request.joins_before_topic_exists() {
+        Ok((None, false))
+    } else {
+        tokio::select! {
+            waited = waiting::wait_for_topic(session, request, &consumer, &finder) => waited,
+            reason = stop.wait() => Err(EndReason::Stopped(reason)),
         }
+    };
+    let (found, is_new_topic) = match waited {
+        Ok(waited) => waited,
+        Err(end) => return end_early(session, end),
+    };
+
+    // If the topic was created after the tool started, all its records are new.
+    let mut start = request.start;
+    if is_new_topic && request.by_group {
+        consumer = consumer_from_earliest(session, request).await?;
+    } else if is_new_topic && matches!(start, StartPosition::Configured | StartPosition::Latest) {
+        start = StartPosition::Earliest;
     }
-    let _printing = session.report_lost_brokers(consumer.cluster());
-    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
-    let mut reading = ReadLoop::new(
-        session,
-        request,
-        start,
-        (&consumer, &finder),
-        &stop,
-        decoding,
-        search,
-    );
-    let mut end = reading.run(session, &mut writer, found).await;
+
+    let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
+    let mut writer = start_writer(session);
+    let printer = Printer::new(session, request, &stop, decoding, search);
+    let mut reading = ReadLoop::new(request, start, &consumer, &finder, &stop, printer);
+    let end = reading.run(session, &mut writer, found).await;
     if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
         let _ = writeln!(session.err);
     }
-    // Flush the remaining output, unless stdout was closed.
-    let printed = tokio::select! {
-        printed = reading.printer.print(&mut writer) => printed,
+
+    let is_written = tokio::select! {
+        is_written = reading.printer.write_remaining(&mut writer) => is_written,
         () = stop.wait_for_second_signal() => false,
     };
     // If stdout was closed, there is no way to know which records were read.
-    if printed && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
+    if is_written && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
         reading.report_at_end(session, &end).await;
     }
-    let count = reading.finish(session, printed, &end);
-    let hurry = async {
+    let count = reading.finish(session, is_written, &end);
+
+    let end = close_consumer(session, request, &consumer, &stop, end).await;
+    let end = close_output(session, writer, &stop, end).await;
+    report_outcome(session, request.systest_events, count, end)
+}
+
+/// Moves standard output to the writer's thread, until [`close_output`] gives it back.
+fn start_writer(session: &mut Session) -> Writer {
+    Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())))
+}
+
+/// Commits the offsets and leaves the group. Returns `end`, unless a second signal interrupts it.
+async fn close_consumer(
+    session: &mut Session,
+    request: &ConsumerArgs,
+    consumer: &Consumer,
+    stop: &StopSignal,
+    end: EndReason,
+) -> EndReason {
+    let quick_timeout = async {
         stop.wait().await;
         tokio::time::sleep(QUICK_CLOSE_TIMEOUT).await;
     };
     let committed = tokio::select! {
         closed = consumer.close(CLOSE_TIMEOUT) => closed.map_err(|error| error.to_string()),
-        () = hurry => Err(format!("no answer within {} ms", QUICK_CLOSE_TIMEOUT.as_millis())),
-        () = stop.wait_for_second_signal() => {
-            end = EndReason::Stopped(StopReason::SecondSignal);
-            Ok(())
+        () = quick_timeout => {
+            Err(format!("no answer within {} ms", QUICK_CLOSE_TIMEOUT.as_millis()))
         }
+        () = stop.wait_for_second_signal() => return EndReason::Stopped(StopReason::SecondSignal),
     };
-    if let (Err(reason), true) = (committed, request.by_group) {
+
+    if let Err(reason) = committed
+        && request.by_group
+    {
         session.warn(format_args!(
             "could not commit the offsets, so the group will read the last records again: {reason}"
         ));
     }
-    let end = close_output(session, writer, &stop, end).await;
-    report_outcome(session, request.systest_events, count, end)
+    end
 }
 
 /// Waits for the writer. Returns why reading ended, or the write error if there was one.
@@ -209,20 +247,23 @@ async fn close_output(
     session: &mut Session,
     writer: Writer,
     stop: &StopSignal,
-    mut end: EndReason,
+    end: EndReason,
 ) -> EndReason {
-    tokio::select! {
-        (out, result) = writer.finish() => {
-            session.out = out;
-            match result {
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = EndReason::Stopped(StopReason::HangUp),
-                Err(error) => end = EndReason::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
-            }
+    let (out, written) = tokio::select! {
+        finished = writer.finish() => finished,
+        () = stop.wait_for_second_signal() => return EndReason::Stopped(StopReason::SecondSignal),
+    };
+    session.out = out;
+
+    match written {
+        Ok(()) => end,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+            EndReason::Stopped(StopReason::HangUp)
         }
-        () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
+        Err(error) => {
+            EndReason::Failed(anyhow::Error::from(error).context("cannot write to standard output"))
+        }
     }
-    end
 }
 
 /// Returns a group consumer that starts at the earliest offset, unless `auto.offset.reset` is set.
@@ -235,6 +276,7 @@ async fn consumer_from_earliest(
         .clone()
         .or_default("auto.offset.reset", "earliest")
         .map_err(ConnectError::from)?;
+
     connect::connect_with_retry::<Consumer>(session, &config)
         .await
         .map_err(connect::unwrap_client_error)
@@ -243,62 +285,7 @@ async fn consumer_from_earliest(
 /// Returns whether consuming may auto-create a topic, as in Kafka. Never true when a profile is in
 /// use, because the profile may forbid changes.
 pub(crate) fn may_auto_create_topic(session: &Session, config: &ClientConfig) -> bool {
-    session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
-}
-
-/// Exits after no broker was reachable. Kafka's tool fails only if it cannot create its client.
-pub(crate) fn exit_unreachable(
-    session: &mut Session,
-    systest_events: bool,
-    error: anyhow::Error,
-) -> anyhow::Result<Exit> {
-    if !session.compat() || connect::is_unresolvable(&error) {
-        return Err(error);
-    }
-    report_outcome(session, systest_events, 0, EndReason::Failed(error))
-}
-
-/// Prints the closing messages and returns the exit code.
-pub(crate) fn report_outcome(
-    session: &mut Session,
-    systest_events: bool,
-    count: u64,
-    end: EndReason,
-) -> anyhow::Result<Exit> {
-    let compat = session.compat();
-    if compat && matches!(end, EndReason::Idle) {
-        // Scripts detect the expiry of --timeout-ms by this exception in the output.
-        session.report(
-            &Failure::new("Error processing message, terminating consumer process")
-                .with_code(ErrorCode::RequestTimedOut)
-                .into(),
-        );
-    }
-    // If nothing was read, the error message is enough.
-    let failed_at_once = matches!(end, EndReason::Failed(_)) && count == 0;
-    if !session.has_quiet_flag() && (compat || !failed_at_once) {
-        // Standard error may be closed, so an error here is ignored.
-        let _ = writeln!(session.err, "Processed a total of {count} messages");
-    }
-    if systest_events
-        && !matches!(
-            end,
-            EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)
-        )
-    {
-        writeln!(session.out, "shutdown_complete")?;
-    }
-    match end {
-        EndReason::Done
-        | EndReason::Idle
-        | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
-        EndReason::Stopped(StopReason::Signal(code)) if compat => Ok(Exit(code)),
-        EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
-        // Kafka's tool treats any consumer error as a normal end of input.
-        EndReason::Failed(error) if compat && !error.is::<formatter::FormatError>() => {
-            session.report(&error);
-            Ok(Exit::SUCCESS)
-        }
-        EndReason::Failed(error) => Err(error),
-    }
+    Mode::of(session).creates_topics
+        && config.profile().is_none()
+        && config.boolean("allow.auto.create.topics")
 }

@@ -3,6 +3,7 @@
 //! Source: `ConsoleConsumerOptions`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::Command;
@@ -20,6 +21,7 @@ use ottla_wire::internal::Collect;
 use super::decoding::RecordDecoder;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
+use super::mode::Mode;
 use super::partitions::{PartitionChoice, Source};
 use super::printing::{parse_output_options, parse_properties, resolve_renamed_option};
 use super::ranges::{self, OffsetRange};
@@ -267,12 +269,23 @@ pub(super) enum StartPosition {
     Time(i64),
 }
 
+impl StartPosition {
+    pub(super) fn time(self) -> Option<i64> {
+        match self {
+            StartPosition::Time(time) => Some(time),
+            _ => None,
+        }
+    }
+}
+
 pub(super) struct ConsumerArgs {
+    pub(super) mode: Mode,
     pub(super) source: Source,
     /// The tiered storage bucket to read instead of brokers.
     pub(super) remote: Option<RemoteOptions>,
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: PartitionChoice,
+    /// Whether the consumer joins a group. Otherwise it assigns the partitions to itself.
     pub(super) by_group: bool,
     pub(super) start: StartPosition,
     /// Only records before this timestamp (Unix milliseconds) are printed.
@@ -309,34 +322,24 @@ impl ConsumerArgs {
             || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
     }
 
+    /// Returns whether the consumer joins its group without waiting for the topic, as Kafka's does.
+    pub(super) fn joins_before_topic_exists(&self) -> bool {
+        self.by_group && !self.mode.reports_missing_topics
+    }
+
     /// Reads and checks all arguments in the same order as Kafka's tool.
     pub(super) fn read(
         session: &mut Session,
         options: &Options,
-        confluents: Option<SchemaType>,
+        mode: Mode,
+        confluent_format: Option<SchemaType>,
     ) -> anyhow::Result<(ConsumerArgs, Option<Box<RecordDecoder>>, Search)> {
-        let source = parse_topic_source(options, session.compat())?;
-        let listed = ranges::parse_partitions(options, session.compat())?;
-        let range = ranges::parse_offset_range(options, session.compat())?;
-        let offset_is_start =
-            options.has("offset") && range.is_none_or(|range| range.start.is_some());
-        if listed.is_some() || range.is_some() {
-            if listed.is_some() && matches!(source, Source::Include(_)) {
-                let kafkas = "The topic is required when partition is specified.";
-                return Err(options.mistake(kafkas, "--partition needs --topic").into());
-            }
-            if options.has("from-beginning") && offset_is_start {
-                let kafkas = "Options from-beginning and offset cannot be specified together.";
-                return Err(options
-                    .mistake(
-                        kafkas,
-                        "--from-beginning and --offset cannot be used together",
-                    )
-                    .into());
-            }
-        } else if options.has("offset") {
-            return Err(Usage::new("The partition is required when offset is specified.").into());
-        }
+        // What to read.
+        let source = parse_topic_source(options, mode)?;
+        let listed = ranges::parse_partitions(options, mode)?;
+        let range = ranges::parse_offset_range(options, mode)?;
+        check_partition_and_offset(options, &source, listed.is_some(), range)?;
+
         options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
         options.require_used_with("topic-id", &["remote"])?;
         let remote = RemoteOptions::read(session, options)?;
@@ -345,35 +348,34 @@ impl ConsumerArgs {
             .map(str::parse::<Uuid>)
             .transpose()
             .map_err(|error| Usage(format!("--topic-id: {error}")))?;
-        if session.compat() && remote.is_none() {
+        if mode.kafka_syntax && remote.is_none() {
             options.require("bootstrap-server")?;
         }
+
+        // `--from` and `--tail` exclude the other ways to choose the start position.
         for (name, others) in [
             ("from", &["from-beginning", "offset", "tail", "group"][..]),
             ("tail", &["from-beginning", "offset", "group"]),
         ] {
-            others
-                .iter()
-                .filter(|other| offset_is_start || **other != "offset")
-                .try_for_each(|other| options.conflict(name, &[other]))?;
+            for &other in others {
+                if other != "offset" || has_start_offset(options, range) {
+                    options.conflict(name, &[other])?;
+                }
+            }
         }
-        let mut search = Search::read(options, session.compat())?;
-        let property_option =
-            resolve_renamed_option(session, options, "consumer-property", "command-property")?;
-        let config_option =
-            resolve_renamed_option(session, options, "consumer.config", "command-config")?;
-        let (config, by_group) = config(
-            session,
-            options,
-            property_option,
-            config_option,
-            listed.is_some(),
-        )?;
+        let mut search = Search::read(options, mode)?;
+
+        // The client and its group.
+        let (config, by_group) = client_config(session, options, mode, listed.is_some())?;
         let latest_limit = latest::memory_limit(options, by_group)?;
         options.conflict("verbose", &["format", "formatter"])?;
-        let leaves_out = search.flag().or_else(|| filter::first_filter_flag(options));
-        if let Some(flag) = leaves_out
-            .filter(|_| by_group && config.boolean("enable.auto.commit") && !options.has("yes"))
+        let filter_flag = search.flag().or_else(|| filter::first_filter_flag(options));
+
+        // A group must not skip records by accident.
+        if let Some(flag) = filter_flag
+            && by_group
+            && config.boolean("enable.auto.commit")
+            && !options.has("yes")
         {
             return Err(Usage(format!(
                 "with --{flag} the group would never get the records that are filtered out; read \
@@ -389,86 +391,59 @@ impl ConsumerArgs {
             )
             .into());
         }
-        let is_one = listed
-            .as_deref()
-            .is_some_and(|listed| matches!(listed, [only] if only.start() == only.end()));
-        let start = match parse_start_position(session, options, range)? {
-            StartPosition::Offset(offset) if !is_one => StartPosition::AtLeast(offset),
-            start => start,
-        };
-        let start = if remote.is_some() {
-            remote_start_position(options, &config, by_group, start)?
-        } else {
-            start
-        };
+
+        // Where to start and to end.
+        let mut start = parse_start_position(options, mode, listed.as_deref(), range)?;
+        if remote.is_some() {
+            start = remote_start_position(options, &config, by_group, start)?;
+        }
         if by_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
             let text = "--from and --tail do not work in a group, which resumes from its committed \
                         offsets; move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
         // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
-        let start = if by_group || (listed.is_none() && start == StartPosition::Latest) {
-            StartPosition::Configured
-        } else {
-            start
-        };
-        let to = match options.value("to")? {
-            Some(text) => Some(parse_timestamp(text)?),
-            None => None,
-        };
-        let from = if let StartPosition::Time(from) = start {
-            Some(from)
-        } else {
-            None
-        };
-        if let Some((from, to)) = from.zip(to).filter(|(from, to)| from > to) {
-            return Err(Usage(format!(
-                "--from {} is after --to {}; swap them",
-                time::utc_text(from),
-                time::utc_text(to)
-            ))
-            .into());
+        if by_group || (listed.is_none() && start == StartPosition::Latest) {
+            start = StartPosition::Configured;
         }
-        for (word, moment) in [("from", from), ("until", to)] {
-            if let Some(moment) = moment.filter(|_| !session.quiet()) {
-                session.warn(format_args!(
-                    "reading {word} {}",
-                    time::utc_and_local_text(moment)
-                ));
-            }
-        }
+
+        let to = options.value("to")?.map(parse_timestamp).transpose()?;
+        announce_time_range(session, start.time(), to)?;
         let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
+
+        // Which records to print, and how.
         let skip_errors = options.has("skip-message-on-error");
         let (mut formatter, decoding) =
-            parse_output_options(session, options, confluents, skip_errors, &mut search)?;
+            parse_output_options(session, options, confluent_format, skip_errors, &mut search)?;
         let filter = Filter::read(options, formatter.deserializers())?;
         // The filter already has the value deserializer, and `--select` output needs none.
         if search.has_selection() {
             formatter.show_selections();
         }
+        let [key_deserializer, value_deserializer, _] = formatter.deserializers();
+
         // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
-        let has_schema = options.has("key-schema")
-            || (confluents.is_some() && formatter.deserializers()[0].is_none());
+        let key_has_schema =
+            options.has("key-schema") || (confluent_format.is_some() && key_deserializer.is_none());
+        let searches_all_partitions =
+            by_group || key_has_schema || options.has("all-partitions") || latest_limit.is_some();
         let partitions = match (listed, &search.key) {
             (Some(listed), _) => PartitionChoice::Listed(listed),
-            (None, Some(key))
-                if !(by_group
-                    || has_schema
-                    || options.has("all-partitions")
-                    || latest_limit.is_some()) =>
-            {
+            (None, Some(key)) if !searches_all_partitions => {
                 PartitionChoice::OfKey(key.bytes.clone())
             }
             (None, _) => PartitionChoice::All,
         };
-        let is_watched = session.terminals.stdout && !session.compat() && !session.quiet();
-        let is_as_asked = ["decode", "formatter", "select"]
-            .iter()
-            .any(|flag| options.has(flag))
-            || formatter.deserializers()[1].is_some();
+
+        let prints_hints = mode.prints_hints && !session.quiet();
+        let has_chosen_value_format = value_deserializer.is_some()
+            || ["decode", "formatter", "select"]
+                .iter()
+                .any(|flag| options.has(flag));
+
         let request = ConsumerArgs {
-            hints_at_schemas: is_watched && !is_as_asked,
+            mode,
             source,
             remote,
             topic_id,
@@ -477,13 +452,12 @@ impl ConsumerArgs {
             start,
             to: to.filter(|_| latest_limit.is_none()),
             end_offset: range.and_then(|range| range.end),
-            is_search: leaves_out.is_some(),
             exit_at_end: options.has("exit-at-end") || latest_limit.is_some(),
-            latest_before: to,
             latest_limit,
-            wants_notices: (options.is_short() || session.terminals.stderr)
-                && !session.quiet()
-                && !session.compat(),
+            latest_before: to,
+            wants_notices: prints_hints && (options.is_short() || session.terminals.stderr),
+            is_search: filter_flag.is_some(),
+            hints_at_schemas: prints_hints && session.terminals.stdout && !has_chosen_value_format,
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: timeout_ms
                 .and_then(|ms| u64::try_from(ms).ok())
@@ -498,21 +472,20 @@ impl ConsumerArgs {
     }
 }
 
-fn parse_topic_source(options: &Options, compat: bool) -> Result<Source, Usage> {
-    let topics: BTreeSet<&str> = match compat {
-        true => options.value("topic")?.into_iter().collect_set(),
-        false => options
-            .values("topic")
-            .into_iter()
-            .flat_map(|topics| topics.split(','))
-            .collect_set(),
+fn parse_topic_source(options: &Options, mode: Mode) -> Result<Source, Usage> {
+    let topics: BTreeSet<&str> = if mode.kafka_syntax {
+        options.value("topic")?.into_iter().collect_set()
+    } else {
+        let lists = options.values("topic").into_iter();
+        lists.flat_map(|list| list.split(',')).collect_set()
     };
+
     match (topics.first(), options.value("include")?) {
         (Some(_), None) => Ok(Source::Topics(
             topics.iter().map(|topic| (*topic).to_owned()).collect(),
         )),
         (None, Some(pattern)) => Ok(Source::Include(pattern.to_owned())),
-        _ if compat => Err(Usage::new(
+        _ if mode.kafka_syntax => Err(Usage::new(
             "Exactly one of the following arguments is required: [include], [topic]",
         )),
         (None, None) => options
@@ -520,6 +493,64 @@ fn parse_topic_source(options: &Options, compat: bool) -> Result<Source, Usage> 
             .and_then(|()| Err(Usage::new("--topic is missing"))),
         (Some(_), Some(_)) => Err(Usage::new("--topic and --include cannot be used together")),
     }
+}
+
+/// Returns whether `--offset` says where to start, which a range such as `..200` does not.
+fn has_start_offset(options: &Options, range: Option<OffsetRange>) -> bool {
+    options.has("offset") && range.is_none_or(|range| range.start.is_some())
+}
+
+fn check_partition_and_offset(
+    options: &Options,
+    source: &Source,
+    has_partitions: bool,
+    range: Option<OffsetRange>,
+) -> Result<(), Usage> {
+    if options.has("offset") && !has_partitions && range.is_none() {
+        return Err(Usage::new(
+            "The partition is required when offset is specified.",
+        ));
+    }
+    if has_partitions && matches!(source, Source::Include(_)) {
+        return Err(options.mistake(
+            "The topic is required when partition is specified.",
+            "--partition needs --topic",
+        ));
+    }
+    if options.has("from-beginning") && has_start_offset(options, range) {
+        return Err(options.mistake(
+            "Options from-beginning and offset cannot be specified together.",
+            "--from-beginning and --offset cannot be used together",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks the order of `--from` and `--to`, and tells the user which times they mean.
+fn announce_time_range(
+    session: &mut Session,
+    from: Option<i64>,
+    to: Option<i64>,
+) -> Result<(), Usage> {
+    if let Some((from, to)) = from.zip(to)
+        && from > to
+    {
+        return Err(Usage(format!(
+            "--from {} is after --to {}; swap them",
+            time::utc_text(from),
+            time::utc_text(to)
+        )));
+    }
+
+    for (word, timestamp) in [("from", from), ("until", to)] {
+        if let Some(timestamp) = timestamp
+            && !session.quiet()
+        {
+            let text = time::utc_and_local_text(timestamp);
+            session.warn(format_args!("reading {word} {text}"));
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the group id from `--group`, the config file and properties, which must agree.
@@ -538,30 +569,36 @@ pub(crate) fn resolve_group_id(
     .into_iter()
     .flatten()
     .collect_set();
+
     if groups.len() > 1 {
         let found: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
         let found = found.join(", ");
-        let kafkas = format!(
+        let kafka_text = format!(
             "The group ids provided in different places (directly using '--group', via \
              '--consumer-property', or via '--{file_option}') do not match. Detected group ids: \
              {found}"
         );
-        let ours = format!(
+        let our_text = format!(
             "--group, --command-property and --command-config name different groups: {found}"
         );
-        return Err(options.mistake(kafkas, ours));
+        return Err(options.mistake(kafka_text, our_text));
     }
+
     Ok(groups.first().map(|group| (*group).to_owned()))
 }
 
 /// Returns the client's configuration, and whether the client is in a group.
-fn config(
+fn client_config(
     session: &mut Session,
     options: &Options,
-    property_option: &str,
-    config_option: &str,
-    one_partition: bool,
+    mode: Mode,
+    has_partitions: bool,
 ) -> anyhow::Result<(ClientConfig, bool)> {
+    let property_option =
+        resolve_renamed_option(session, options, "consumer-property", "command-property")?;
+    let config_option =
+        resolve_renamed_option(session, options, "consumer.config", "command-config")?;
+
     let mut from_file: BTreeMap<String, String> = match options.value(config_option)? {
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
@@ -570,36 +607,44 @@ fn config(
         // Ignore the file's group: it is often an application's, whose offsets must not change.
         from_file.remove("group.id");
     }
+
     let mut properties = parse_properties(&options.values(property_option));
     let group = resolve_group_id(options, &from_file, &properties, "consumer.config")?;
-    if group.is_some() && one_partition {
+    if group.is_some() && has_partitions {
         return Err(Usage::new("Options group and partition cannot be specified together.").into());
     }
+
     let reset = properties
         .get("auto.offset.reset")
         .or_else(|| from_file.get("auto.offset.reset"));
     match reset {
         Some(reset) if options.has("from-beginning") && reset != "earliest" => {
-            let kafkas = format!(
+            let kafka_text = format!(
                 "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', \
                  please remove one option"
             );
-            let ours = format!(
+            let our_text = format!(
                 "--from-beginning contradicts auto.offset.reset={reset}; remove one of them"
             );
-            return Err(Failure::new(if session.compat() { kafkas } else { ours }).into());
+            let text = if mode.kafka_syntax {
+                kafka_text
+            } else {
+                our_text
+            };
+            return Err(Failure::new(text).into());
         }
         None if options.has("from-beginning") => {
             properties.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
         }
         Some(_) | None => {}
     }
-    for given in [&mut from_file, &mut properties] {
-        if group.is_none() {
-            // Without a group there is nowhere to commit offsets.
-            given.remove("enable.auto.commit");
-        }
+
+    if group.is_none() {
+        // Without a group there is nowhere to commit offsets.
+        from_file.remove("enable.auto.commit");
+        properties.remove("enable.auto.commit");
     }
+
     let servers = session
         .variable("KAFKA_BOOTSTRAP_SERVERS")
         .map(str::to_owned);
@@ -614,6 +659,7 @@ fn config(
             .profile_from(connect::profile(session)?)
             .environment(servers);
     }
+
     builder = builder.file(from_file);
     for (key, value) in properties {
         builder = builder.property(key, value);
@@ -628,28 +674,24 @@ fn config(
         builder = builder.flag("bootstrap.servers", servers);
     }
     let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if super::may_auto_create_topic(session, &config) {
-        "true"
-    } else {
-        "false"
-    };
-    // Larger polls make formatting faster.
-    for (key, value) in [
+
+    // This tool's defaults apply to the properties that the user has not set.
+    let creates_topics = super::may_auto_create_topic(session, &config).to_string();
+    let mut defaults = vec![
         ("client.id", "console-consumer"),
-        ("allow.auto.create.topics", creates),
+        ("allow.auto.create.topics", &creates_topics),
+        // Larger polls make formatting faster.
         ("max.poll.records", "2000"),
-    ] {
-        config = config.or_default(key, value).map_err(ConnectError::from)?;
-    }
+    ];
     if options.has("latest") {
         // `--latest` must ignore aborted records, and must not skip to the end after retention.
-        for (key, value) in [
-            ("isolation.level", "read_committed"),
-            ("auto.offset.reset", "earliest"),
-        ] {
-            config = config.or_default(key, value).map_err(ConnectError::from)?;
-        }
+        defaults.push(("isolation.level", "read_committed"));
+        defaults.push(("auto.offset.reset", "earliest"));
     }
+    for (key, value) in defaults {
+        config = config.or_default(key, value).map_err(ConnectError::from)?;
+    }
+
     session.print_config_warnings(config.warnings());
     Ok((config, group.is_some()))
 }
@@ -686,47 +728,47 @@ fn parse_timestamp(text: &str) -> Result<i64, Usage> {
 }
 
 fn parse_start_position(
-    session: &Session,
     options: &Options,
+    mode: Mode,
+    listed: Option<&[RangeInclusive<i32>]>,
     range: Option<OffsetRange>,
 ) -> Result<StartPosition, Usage> {
     if let Some(offset) = range.and_then(|range| range.start) {
         return Ok(StartPosition::AtLeast(offset));
     }
-    if let Some(text) = options.value("offset")?.filter(|_| range.is_none()) {
-        return match text.to_lowercase().as_str() {
-            "earliest" => Ok(StartPosition::Earliest),
-            "latest" => Ok(StartPosition::Latest),
-            _ => match text.parse::<i64>() {
-                Ok(offset) if offset >= 0 => Ok(StartPosition::Offset(offset)),
-                _ => {
-                    let kafkas = format!(
-                        "The provided offset value '{text}' is incorrect. Valid values are \
-                         'earliest', 'latest', or a non-negative long."
-                    );
-                    Err(options.mistake(
-                        kafkas,
-                        format!("--offset takes a number from 0, earliest or latest, not '{text}'"),
-                    ))
-                }
-            },
+
+    if let Some(text) = options.value("offset")?
+        && range.is_none()
+    {
+        let is_single_partition = matches!(listed, Some([only]) if only.start() == only.end());
+        return match (text.to_lowercase().as_str(), text.parse::<i64>()) {
+            ("earliest", _) => Ok(StartPosition::Earliest),
+            ("latest", _) => Ok(StartPosition::Latest),
+            (_, Ok(offset @ 0..)) if is_single_partition => Ok(StartPosition::Offset(offset)),
+            (_, Ok(offset @ 0..)) => Ok(StartPosition::AtLeast(offset)),
+            _ => Err(options.mistake(
+                format!(
+                    "The provided offset value '{text}' is incorrect. Valid values are 'earliest', \
+                     'latest', or a non-negative long."
+                ),
+                format!("--offset takes a number from 0, earliest or latest, not '{text}'"),
+            )),
         };
     }
+
     if let Some(text) = options.value("from")? {
         return parse_timestamp(text).map(StartPosition::Time);
     }
     if let Some(count) = options.parsed::<u32>("tail")? {
         return Ok(StartPosition::Tail(i64::from(count)));
     }
-    // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
-    Ok(
-        match (
-            options.has("from-beginning") || options.has("latest") || range.is_some(),
-            session.compat() || options.has("partition"),
-        ) {
-            (true, _) => StartPosition::Earliest,
-            (false, true) => StartPosition::Latest,
-            (false, false) => StartPosition::Configured,
-        },
-    )
+
+    if options.has("from-beginning") || options.has("latest") || range.is_some() {
+        Ok(StartPosition::Earliest)
+    } else if mode.defaults_to_latest || options.has("partition") {
+        // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
+        Ok(StartPosition::Latest)
+    } else {
+        Ok(StartPosition::Configured)
+    }
 }

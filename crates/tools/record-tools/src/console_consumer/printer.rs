@@ -1,5 +1,6 @@
 //! Filters, decodes and formats records from any source, and passes them to the writer.
 
+use std::fmt::Display;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -8,12 +9,13 @@ use ottla_client::consumer::ConsumerRecord;
 use tokio::time::Instant;
 
 use super::decoding::RecordDecoder;
-use super::formatter::FormatError;
+use super::formatter::{FormatError, with_record_position};
 use super::options::{ConsumerArgs, StartPosition};
+use super::outcome::EndReason;
 use super::progress::Progress;
-use super::reading::{EndReason, with_record_position};
 use super::search::Search;
 use super::stop::{StopReason, StopSignal};
+use super::tail::TailFilter;
 use super::transactions::TransactionTracker;
 use super::writer::Writer;
 use crate::readable;
@@ -26,11 +28,11 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Printer<'a> {
     request: &'a ConsumerArgs,
-    compat: bool,
     stop: &'a StopSignal,
     pub(super) decoding: Option<Box<RecordDecoder>>,
     pub(super) search: Search,
     pub(super) progress: Progress,
+    /// The number of printed records.
     pub(super) count: u64,
     pub(super) transactions: TransactionTracker,
     /// The timestamp range and the minimum offset of the records to print.
@@ -38,11 +40,11 @@ pub(super) struct Printer<'a> {
     first_offset: i64,
     /// Formatted output that has not been sent to the writer yet.
     pub(super) buffer: Vec<u8>,
-    /// Whether the user was warned that the template prints tombstones like empty values.
-    warned_of_tombstones: bool,
+    /// Whether to warn at the next tombstone that the template prints it like an empty value.
+    warns_of_tombstones: bool,
     /// Whether to print a decoding hint for the next value that looks schema-encoded.
     hints_at_schemas: bool,
-    handed_over: Instant,
+    flushed_at: Instant,
 }
 
 impl<'a> Printer<'a> {
@@ -53,37 +55,28 @@ impl<'a> Printer<'a> {
         decoding: Option<Box<RecordDecoder>>,
         search: Search,
     ) -> Printer<'a> {
-        let from = if let StartPosition::Time(from) = request.start {
-            from
-        } else {
-            i64::MIN
+        let from = request.start.time().unwrap_or(i64::MIN);
+        let to = request.to.or(request.latest_before).unwrap_or(i64::MAX);
+        let first_offset = match request.start {
+            StartPosition::AtLeast(offset) => offset,
+            _ => i64::MIN,
         };
+
         Printer {
             request,
-            compat: session.compat(),
             stop,
             decoding,
             search,
             progress: Progress::new(session, request.is_search || request.latest_limit.is_some()),
             count: 0,
             transactions: TransactionTracker::default(),
-            times: from..request.to.or(request.latest_before).unwrap_or(i64::MAX),
-            first_offset: if let StartPosition::AtLeast(first) = request.start {
-                first
-            } else {
-                i64::MIN
-            },
+            times: from..to,
+            first_offset,
             buffer: Vec::with_capacity(2 * FLUSH_BYTES),
-            warned_of_tombstones: session.quiet() || !request.formatter.hides_tombstones(),
+            warns_of_tombstones: !session.quiet() && request.formatter.hides_tombstones(),
             hints_at_schemas: request.hints_at_schemas,
-            handed_over: Instant::now(),
+            flushed_at: Instant::now(),
         }
-    }
-
-    /// Returns whether to flush the buffer now, even though more records are available.
-    pub(super) fn is_due(&self) -> bool {
-        self.buffer.len() >= FLUSH_BYTES
-            || (self.request.is_search && self.handed_over.elapsed() >= FLUSH_INTERVAL)
     }
 
     /// Formats records consumed without a group, fetching their schemas as needed.
@@ -96,8 +89,9 @@ impl<'a> Printer<'a> {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
             }
+
             let record = PrintableRecord::from(record);
-            while !self.print_one(session, &record)? {
+            while !self.try_print(session, &record)? {
                 self.fetch_schemas(&record).await?;
             }
         }
@@ -109,13 +103,11 @@ impl<'a> Printer<'a> {
         record: &PrintableRecord<'_>,
     ) -> Result<(), EndReason> {
         let stop = self.stop;
-        for decoding in [&mut self.search.decoding, &mut self.decoding]
-            .into_iter()
-            .flatten()
-        {
+        let decoders = [&mut self.search.decoding, &mut self.decoding];
+        for decoding in decoders.into_iter().flatten() {
             tokio::select! {
                 fetched = decoding.fetch(record) => fetched?,
-                ending = stop.wait() => return Err(EndReason::Stopped(ending)),
+                reason = stop.wait() => return Err(EndReason::Stopped(reason)),
             }
         }
         Ok(())
@@ -129,24 +121,25 @@ impl<'a> Printer<'a> {
 
     /// Formats a record if it is in the requested time range and passes the filter. Returns false,
     /// and does nothing, if its schemas have to be fetched first.
-    pub(super) fn print_one(
+    pub(super) fn try_print(
         &mut self,
         session: &mut Session,
         record: &PrintableRecord<'_>,
     ) -> Result<bool, EndReason> {
         // A record without a timestamp is in every time range.
-        if record.offset < self.first_offset
-            || (record.timestamp >= 0 && !self.times.contains(&record.timestamp))
-        {
+        let is_in_time_range = record.timestamp < 0 || self.times.contains(&record.timestamp);
+        if record.offset < self.first_offset || !is_in_time_range {
             return Ok(true);
         }
-        let start = self.buffer.len();
+
+        let record_start = self.buffer.len();
         let Some(is_found) = self.search.passes(record) else {
             return Ok(false);
         };
         let selected = self.search.selected();
         let written = match (is_found, &mut self.decoding) {
             (Ok(false), _) => Ok(false),
+            // A filter also fails when it is interrupted, which is not the record's fault.
             (Err(_), _) if self.stop.now() != StopReason::No => {
                 return Err(EndReason::Stopped(self.stop.now()));
             }
@@ -164,6 +157,7 @@ impl<'a> Printer<'a> {
                 })
             }
         };
+
         self.progress.scan();
         for decoding in [&self.search.decoding, &self.decoding]
             .into_iter()
@@ -174,27 +168,30 @@ impl<'a> Printer<'a> {
         if matches!(written, Ok(false)) {
             return Ok(true);
         }
-        if record.value.is_none() && !std::mem::replace(&mut self.warned_of_tombstones, true) {
-            self.progress.hide();
-            session.warn(
+
+        // Each of these hints is printed once.
+        if record.value.is_none() && std::mem::take(&mut self.warns_of_tombstones) {
+            self.warn(
+                session,
                 "a tombstone is printed like an empty value; --formatter-property \
                  null.literal=NULL tells them apart",
             );
         }
-        let stays_bytes = |value| {
-            self.decoding
+        if self.hints_at_schemas
+            && let Some(value) = record.value
+            && readable::may_have_schema_id(value)
+            && self
+                .decoding
                 .as_ref()
                 .is_none_or(|decoding| decoding.treats_as_long(value))
-        };
-        if self.hints_at_schemas
-            && record
-                .value
-                .is_some_and(|value| readable::may_have_schema_id(value) && stays_bytes(value))
         {
             self.hints_at_schemas = false;
-            self.progress.hide();
-            session.warn("a value seems to have a schema; --schema-registry URL prints it as JSON");
+            self.warn(
+                session,
+                "a value seems to have a schema; --schema-registry URL prints it as JSON",
+            );
         }
+
         let Err(error) = written else {
             self.count += 1;
             if self.transactions.exist() {
@@ -202,27 +199,65 @@ impl<'a> Printer<'a> {
             }
             return Ok(true);
         };
-        // Kafka's tool prints the columns before the one that fails, and counts the record.
-        if self.compat {
+
+        // The buffer may have the columns before the one that has failed.
+        if self.request.mode.counts_unprintable_records {
             self.count += 1;
         } else {
-            self.buffer.truncate(start);
+            self.buffer.truncate(record_start);
         }
+
+        let error = with_record_position(record, error);
         if !self.request.skip_errors {
-            return Err(EndReason::Failed(with_record_position(record, error)));
+            return Err(EndReason::Failed(error));
         }
-        self.progress.hide();
-        session.warn(format_args!(
-            "skipped: {}",
-            ottla_cli::exit::one_line(&with_record_position(record, error))
-        ));
+        self.warn(
+            session,
+            format_args!("skipped: {}", ottla_cli::exit::one_line(&error)),
+        );
         Ok(true)
+    }
+
+    /// Returns the filters of this printer, for `--tail` to count the records that pass them.
+    pub(super) fn tail_filter(&mut self) -> TailFilter<'_> {
+        TailFilter {
+            filter: &self.request.filter,
+            decoding: self.decoding.as_deref_mut(),
+            search: &mut self.search,
+            progress: &mut self.progress,
+            skips_errors: self.request.skip_errors,
+        }
+    }
+
+    /// Prints a notice on standard error, in place of the progress line.
+    pub(super) fn warn(&mut self, session: &mut Session, notice: impl Display) {
+        self.progress.hide();
+        session.warn(notice);
+    }
+
+    pub(super) fn report_decoding_totals(&self, session: &mut Session) {
+        if let Some(decoding) = &self.decoding {
+            decoding.conclude(session);
+        }
+    }
+
+    /// Adds what was formatted since the count and the buffer had these sizes to the progress line.
+    pub(super) fn update_progress(&mut self, count_before: u64, bytes_before: usize) {
+        let bytes = self.buffer.len().saturating_sub(bytes_before);
+        self.progress.add(self.count - count_before, bytes as u64);
+    }
+
+    /// Returns whether to flush the buffer now, even though more records are available.
+    pub(super) fn should_flush(&self) -> bool {
+        self.buffer.len() >= FLUSH_BYTES
+            || (self.request.is_search && self.flushed_at.elapsed() >= FLUSH_INTERVAL)
     }
 
     pub(super) async fn flush_to_writer(&mut self, writer: &mut Writer) -> Result<(), EndReason> {
         let stop = self.stop;
-        self.handed_over = Instant::now();
+        self.flushed_at = Instant::now();
         let must_wait = self.progress.clear_for_output(&self.buffer);
+
         let sending = async {
             writer.send(&mut self.buffer).await?;
             if must_wait {
@@ -233,12 +268,12 @@ impl<'a> Printer<'a> {
         };
         tokio::select! {
             sent = sending => sent.map_err(|_| EndReason::Stopped(StopReason::HangUp)),
-            ending = stop.wait() => Err(EndReason::Stopped(ending)),
+            reason = stop.wait() => Err(EndReason::Stopped(reason)),
         }
     }
 
     /// Prints the rest of the buffer. Returns whether it was written.
-    pub(super) async fn print(&mut self, writer: &mut Writer) -> bool {
+    pub(super) async fn write_remaining(&mut self, writer: &mut Writer) -> bool {
         writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok()
     }
 
@@ -268,18 +303,17 @@ fn write_if_matching(
     if !request.filter.passes(record)? {
         return Ok(false);
     }
+
     if selected.is_empty() {
         request.formatter.write(record, out)?;
     }
     for text in selected {
-        request.formatter.write(
-            &PrintableRecord {
-                value: Some(text),
-                shown: &[record.shown[0], DataFormat::Bytes],
-                ..*record
-            },
-            out,
-        )?;
+        let with_selection = PrintableRecord {
+            value: Some(text),
+            shown: &[record.shown[0], DataFormat::Bytes],
+            ..*record
+        };
+        request.formatter.write(&with_selection, out)?;
     }
     Ok(true)
 }

@@ -14,6 +14,7 @@ use ottla_wire::internal::Collect;
 use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
 use super::key;
+use super::mode::Mode;
 use super::schemas::Settings;
 use super::search::Search;
 use crate::schema_options;
@@ -34,10 +35,11 @@ pub(crate) fn resolve_renamed_option<'a>(
     if !options.has(old) {
         return Ok(new);
     }
+
     let notice = format!(
         "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
     );
-    if session.compat() {
+    if Mode::of(session).kafka_syntax {
         writeln!(session.out, "{notice}")?;
     } else if !session.quiet() {
         session.warn(notice);
@@ -55,60 +57,63 @@ pub(crate) fn parse_properties(texts: &[&str]) -> BTreeMap<String, String> {
 }
 
 /// Returns the formatter and decoder that the options select, and configures the search to match.
-/// `confluents` is the schema type if the default formatter is Confluent's.
+/// `confluent_format` is the schema type if the default formatter is Confluent's.
 pub(crate) fn parse_output_options(
     session: &mut Session,
     options: &Options,
-    confluents: Option<SchemaType>,
+    confluent_format: Option<SchemaType>,
     skips_errors: bool,
     search: &mut Search,
 ) -> anyhow::Result<(Formatter, Option<Box<RecordDecoder>>)> {
+    let mode = Mode::of(session);
+
+    // The deserializer flags override the file, and `--formatter-property` overrides both.
     let property_option =
         resolve_renamed_option(session, options, "property", "formatter-property")?;
     let mut properties: BTreeMap<String, String> = match options.value("formatter-config")? {
         Some(path) => connect::properties_file(session, path)?,
         None => BTreeMap::new(),
     };
-    let abbreviated = key::as_deserializer_name(options, session.compat());
-    if let Some(class) = abbreviated.filter(|_| !session.quiet()) {
+
+    let abbreviated = key::as_deserializer_name(options, mode);
+    if let Some(class) = abbreviated
+        && !session.quiet()
+    {
         session.warn(format_args!(
             "--key {class} is read as --key-deserializer {class}; to look for this key, add \
              --key-deserializer string"
         ));
     }
-    for (part, abbreviated) in [("key", abbreviated), ("value", None), ("headers", None)] {
-        if let Some(class) = options
-            .value(&format!("{part}-deserializer"))?
-            .or(abbreviated)
-            .filter(|class| !class.is_empty())
-        {
+
+    for (part, fallback) in [("key", abbreviated), ("value", None), ("headers", None)] {
+        let class = options.value(&format!("{part}-deserializer"))?.or(fallback);
+        if let Some(class) = class.filter(|class| !class.is_empty()) {
             properties.insert(format!("{part}.deserializer"), class.to_owned());
         }
     }
     properties.extend(parse_properties(&options.values(property_option)));
-    let class = options.value("formatter")?;
-    let confluents = class.map_or(confluents, |class| {
-        schema_options::format_of_class(class, "Formatter")
-    });
-    let settings = Settings::extract(&mut properties, confluents, session.compat())?;
-    // Confluent's formatters use the default formatter's columns, without Kafka's quirks.
-    let class = class.map(|class| {
-        if confluents.is_some() {
-            "DefaultMessageFormatter"
-        } else {
-            class
-        }
-    });
-    let compat = session.compat() && confluents.is_none();
-    let searched = match search.flag() {
-        Some(_) => search.set_deserializers(formatter::named_deserializers(
-            &properties,
-            compat,
-            &mut |_| {},
-        )?)?,
-        None => [false; 2],
+
+    let mut class = options.value("formatter")?;
+    let confluent_format = match class {
+        Some(class) => schema_options::format_of_class(class, "Formatter"),
+        None => confluent_format,
     };
-    let mut formatter = read_formatter(session, options, class, properties, compat)?;
+    let settings = Settings::extract(&mut properties, confluent_format, mode)?;
+
+    // Confluent's formatters use the default formatter's columns, without Kafka's quirks.
+    let kafka_quirks = mode.kafka_formatters && confluent_format.is_none();
+    if class.is_some() && confluent_format.is_some() {
+        class = Some("DefaultMessageFormatter");
+    }
+
+    let mut searched = [false; 2];
+    if search.flag().is_some() {
+        // The formatter prints the warnings about the deserializers.
+        let deserializers = formatter::named_deserializers(&properties, kafka_quirks, &mut |_| {})?;
+        searched = search.set_deserializers(deserializers)?;
+    }
+
+    let mut formatter = read_formatter(session, options, class, properties, kafka_quirks)?;
     let [prints_key, prints_value] = formatter.printed();
     if search.has_selection() && !prints_value {
         return Err(Usage::new(
@@ -116,20 +121,17 @@ pub(crate) fn parse_output_options(
         )
         .into());
     }
-    let decodings = settings.decodings(
-        session,
-        options,
-        &mut formatter,
-        [prints_key, prints_value && !search.has_selection()],
-        searched,
-    )?;
-    let mut decoding = decodings.printed;
-    search.decoding = decodings.searched;
-    if session.terminals.stdout && session.format() == Format::Table && !session.compat() {
-        formatter.enable_pretty_output(session.color());
-    }
-    if let Some(decoding) = decoding.as_mut().filter(|_| skips_errors) {
+
+    let printed = [prints_key, prints_value && !search.has_selection()];
+    let decoders = settings.build_decoders(session, options, &mut formatter, printed, searched)?;
+    search.decoding = decoders.searched;
+    let mut decoding = decoders.printed;
+    if skips_errors && let Some(decoding) = &mut decoding {
         decoding.skip_errors();
+    }
+
+    if mode.pretty_prints && session.terminals.stdout && session.format() == Format::Table {
+        formatter.enable_pretty_output(session.color());
     }
     Ok((formatter, decoding))
 }
@@ -139,14 +141,15 @@ fn read_formatter(
     options: &Options,
     class: Option<&str>,
     mut properties: BTreeMap<String, String>,
-    compat: bool,
+    kafka_quirks: bool,
 ) -> anyhow::Result<Formatter> {
     if let Some(template) = options.value("format")? {
         options.conflict("format", &["formatter", "output"])?;
-        return Formatter::from_template(template, properties, compat, &mut |warning| {
+        return Formatter::from_template(template, properties, kafka_quirks, &mut |warning| {
             session.warn(warning)
         });
     }
+
     if session.format() == Format::Json && class.is_none() {
         for key in [
             "key.deserializer",
@@ -162,11 +165,13 @@ fn read_formatter(
         }
         return Ok(Formatter::Json);
     }
+
     if options.last("output") == Some("table") && options.has("output") {
         let text = "--output table is not supported for records; use --output json, or add columns \
                     with --formatter-property print.key=true";
         return Err(Usage::new(text).into());
     }
+
     // The share consumer does not define these flags.
     let has = |flag| !options.occurrences(&[flag]).is_empty();
     if has("verbose") {
@@ -177,11 +182,9 @@ fn read_formatter(
             .entry("print.key".to_owned())
             .or_insert_with(|| "true".to_owned());
     }
-    let formatter = Formatter::new(
-        class.unwrap_or("DefaultMessageFormatter"),
-        &properties,
-        compat,
-        &mut |warning| session.warn(warning),
-    )?;
-    Ok(formatter)
+
+    let class = class.unwrap_or("DefaultMessageFormatter");
+    Formatter::new(class, &properties, kafka_quirks, &mut |warning| {
+        session.warn(warning)
+    })
 }

@@ -10,6 +10,8 @@ use ottla_cli::session::Session;
 use ottla_cli::terminal;
 use tokio::time::Instant;
 
+use super::mode::Mode;
+
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before showing progress, so early output from a piped program does not garble it.
 const DISPLAY_DELAY: Duration = Duration::from_millis(1500);
@@ -18,11 +20,8 @@ const LARGE_INPUT_BYTES: u64 = 64 << 10;
 
 /// Returns "1 record" or "1,200 records".
 pub(crate) fn record_count(count: u64) -> String {
-    format!(
-        "{} record{}",
-        HumanCount(count),
-        if count == 1 { "" } else { "s" }
-    )
+    let s = if count == 1 { "" } else { "s" };
+    format!("{} record{s}", HumanCount(count))
 }
 
 pub(crate) struct Progress {
@@ -34,7 +33,7 @@ pub(crate) struct Progress {
     /// The progress bar, or `None` while hidden.
     bar: Option<ProgressBar>,
     started: Instant,
-    shown: Instant,
+    drawn_at: Instant,
     /// The number of offsets or input bytes to read, or 0 if it is not known.
     expected: u64,
     scanned: u64,
@@ -48,7 +47,8 @@ impl Progress {
         let is_visible = session.terminals.stderr
             && (is_search || !session.terminals.stdout)
             && !session.quiet()
-            && !session.compat();
+            && Mode::of(session).prints_hints;
+
         Progress {
             is_search,
             shares_terminal: is_visible && session.terminals.stdout,
@@ -66,7 +66,7 @@ impl Progress {
             is_within_line: false,
             bar: None,
             started: now,
-            shown: now,
+            drawn_at: now,
             expected,
             scanned: 0,
             records: 0,
@@ -100,15 +100,18 @@ impl Progress {
         if !self.is_visible {
             return;
         }
+
         self.records += records;
         self.bytes += bytes;
-        if self.shown.elapsed() < REDRAW_INTERVAL
+
+        if self.drawn_at.elapsed() < REDRAW_INTERVAL
             || self.started.elapsed() < DISPLAY_DELAY
             || self.is_within_line
         {
             return;
         }
-        self.shown = Instant::now();
+        self.drawn_at = Instant::now();
+
         let per_second = |count: u64| (count as f64 / self.started.elapsed().as_secs_f64()) as u64;
         let message = if self.is_search {
             format!(
@@ -125,6 +128,7 @@ impl Progress {
                 HumanBytes(per_second(self.bytes))
             )
         };
+
         let template = if self.scanned < self.expected {
             "{spinner} {wide_bar} {percent}% {msg}"
         } else {
@@ -133,6 +137,7 @@ impl Progress {
         let Ok(style) = ProgressStyle::with_template(template) else {
             return;
         };
+
         let bar = self.bar.get_or_insert_with(|| {
             ProgressBar::with_draw_target(Some(self.expected), ProgressDrawTarget::stderr())
         });

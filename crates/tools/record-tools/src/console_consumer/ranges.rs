@@ -5,22 +5,22 @@ use std::ops::RangeInclusive;
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 
+use super::mode::Mode;
+
 /// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
 pub(super) fn parse_partitions(
     options: &Options,
-    compat: bool,
+    mode: Mode,
 ) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
     let texts = options.values("partition");
-    let is_list = !compat
-        && (texts.len() > 1
-            || texts
-                .iter()
-                .any(|text| text.trim_start_matches('-').contains([',', '-', '.'])));
-    if !is_list {
-        return Ok(options
-            .parsed("partition")?
-            .map(|partition| vec![partition..=partition]));
+    // A leading minus belongs to a negative number, not to a range.
+    let has_separator = |text: &&str| text.trim_start_matches('-').contains([',', '-', '.']);
+    let is_list = texts.len() > 1 || texts.iter().any(has_separator);
+    if mode.kafka_syntax || !is_list {
+        let partition = options.parsed("partition")?;
+        return Ok(partition.map(|partition| vec![partition..=partition]));
     }
+
     texts
         .iter()
         .flat_map(|text| text.split(','))
@@ -37,6 +37,7 @@ fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
             .ok()
             .filter(|number| *number >= 0)
     };
+
     match number(first).zip(number(last)) {
         Some((first, last)) if first <= last => Ok(first..=last),
         Some((first, last)) => Err(Usage(format!(
@@ -58,16 +59,16 @@ pub(super) struct OffsetRange {
 /// Parses an `--offset` range such as `100..200`. Returns `None` if it is not a range.
 pub(super) fn parse_offset_range(
     options: &Options,
-    compat: bool,
+    mode: Mode,
 ) -> Result<Option<OffsetRange>, Usage> {
-    let Some((start, end)) = options
+    let bounds = options
         .value("offset")?
-        .and_then(|text| text.split_once(".."))
-        .filter(|_| !compat)
-    else {
+        .and_then(|text| text.split_once(".."));
+    let Some((start, end)) = bounds.filter(|_| !mode.kafka_syntax) else {
         return Ok(None);
     };
-    let wrong = || {
+
+    let invalid = || {
         Usage(format!(
             "--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"
         ))
@@ -77,8 +78,9 @@ pub(super) fn parse_offset_range(
             .parse::<i64>()
             .ok()
             .filter(|number| *number >= 0)
-            .ok_or_else(wrong)
+            .ok_or_else(invalid)
     };
+
     let range = OffsetRange {
         start: if start.is_empty() {
             None
@@ -91,6 +93,7 @@ pub(super) fn parse_offset_range(
             None => Some(number(end)?),
         },
     };
+
     if range.end.is_some_and(|end| end <= range.start.unwrap_or(0)) {
         return Err(Usage(format!(
             "--offset {start}..{end} is empty; the start comes first, and the end is left out \

@@ -8,7 +8,6 @@ mod cursor;
 mod find;
 
 use std::collections::VecDeque;
-use std::io;
 use std::ops::Range;
 
 use ottla_cli::exit::{Exit, Failure};
@@ -19,12 +18,12 @@ use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 use ottla_wire::internal::SharedSort;
 
 use super::options::{ConsumerArgs, StartPosition};
+use super::outcome::{EndReason, report_outcome};
 use super::printer::Printer;
-use super::reading::EndReason;
 use super::stop::StopSignal;
-use super::tail::{GROWTH_FACTOR, TailFilter};
+use super::tail::GROWTH_FACTOR;
 use super::writer::Writer;
-use super::{close_output, report_outcome};
+use super::{close_output, start_writer};
 use crate::remote_options::{RemoteOptions, to_user_error};
 use crate::to_print::PrintableRecord;
 use cursor::{Cursor, SegmentRun};
@@ -42,32 +41,32 @@ pub(super) async fn consume(
     stop: &StopSignal,
     mut printer: Printer<'_>,
 ) -> anyhow::Result<Exit> {
-    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+    let mut writer = start_writer(session);
     let end = tokio::select! {
-        result = read(session, request, remote, &mut printer, &mut writer) => result.err().unwrap_or(EndReason::Done),
-        ending = stop.wait() => EndReason::Stopped(ending),
+        result = read(session, request, remote, &mut printer, &mut writer) => {
+            result.err().unwrap_or(EndReason::Done)
+        }
+        reason = stop.wait() => EndReason::Stopped(reason),
     };
     let end = printer.ended(end);
+
     tokio::select! {
-        _ = printer.print(&mut writer) => {}
+        _ = printer.write_remaining(&mut writer) => {}
         () = stop.wait_for_second_signal() => {}
     }
-    if let Some(decoding) = &printer.decoding {
-        decoding.conclude(session);
-    }
+
+    printer.report_decoding_totals(session);
     printer.search.conclude(session);
-    if let Some(notice) = printer
-        .search
-        .key
-        .as_mut()
-        .filter(|_| matches!(end, EndReason::Done))
-        .and_then(|key| key.not_found(None, false))
+    if matches!(end, EndReason::Done)
+        && let Some(key) = &mut printer.search.key
+        && let Some(notice) = key.not_found(None, false)
     {
         session.warn(notice);
     }
+
     match close_output(session, writer, stop, end).await {
         // Fail even in compatibility mode, since Kafka's tool has no `--remote` to mimic.
-        EndReason::Failed(error) if session.compat() => Err(error),
+        EndReason::Failed(error) if request.mode.kafka_errors => Err(error),
         end => report_outcome(session, request.systest_events, printer.count, end),
     }
 }
@@ -80,16 +79,22 @@ async fn read(
     writer: &mut Writer,
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
-    let (mut holes, mut lagging, mut newest) = (0, 0, Vec::new());
+    let mut lagging = 0;
     let (tiered, backups) = find::load_partitions(session, request, &storage, &mut lagging).await?;
+
+    // The number of gaps in the output, and with `--tail` the records to print at the end.
+    let mut holes = 0;
+    let mut newest = Vec::new();
     for history in tiered {
         if printer.has_reached_limit() {
             break;
         }
+
         let partition = Partition::new(request, &storage, &history).await?;
         let wanted = partition.wanted(&history).await?;
         let covered = if let StartPosition::Tail(count) = request.start {
-            let (count, mut last) = (count as usize, VecDeque::new());
+            let count = count as usize;
+            let mut last = VecDeque::new();
             let start = partition
                 .extend_tail(printer, wanted.clone(), count, &mut last)
                 .await?;
@@ -98,45 +103,39 @@ async fn read(
         } else {
             partition.print(session, printer, writer, wanted).await?
         };
+
         printer.progress.hide();
         holes += partition.report(session, &history, &covered);
     }
+
     for backup in &backups {
         if printer.has_reached_limit() {
             break;
         }
-        let last = compacted::read(
-            session,
-            request,
-            &Store::new(storage.clone()),
-            backup,
-            printer,
-            writer,
-        )
-        .await?;
+
+        let store = Store::new(storage.clone());
+        let last = compacted::read(session, request, &store, backup, printer, writer).await?;
         if let StartPosition::Tail(count) = request.start {
             merge_tail(last, count as usize, &mut newest);
         }
         holes += usize::from(backup.has_missing_objects);
     }
-    holes += if printer.has_reached_limit() {
-        0
-    } else {
-        lagging
-    };
+
+    if !printer.has_reached_limit() {
+        holes += lagging;
+    }
+
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
     let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();
     let printed = printer.print_all(session, &newest).await;
     printer.search.restart();
+
     if holes > 0 {
         let failure =
-            Failure::new("the output is incomplete, because the bucket lacks some offsets");
-        return Err(EndReason::Failed(
-            failure
-                .advise("'ottla check --remote' lists all damage")
-                .into(),
-        ));
+            Failure::new("the output is incomplete, because the bucket lacks some offsets")
+                .advise("'ottla check --remote' lists all damage");
+        return Err(failure.into());
     }
     printed
 }
@@ -151,6 +150,7 @@ fn merge_tail(last: VecDeque<ConsumerRecord>, count: usize, newest: &mut Vec<Tim
         time = time.max(record.timestamp);
         newest.push((time, record));
     }
+
     newest.shared_sort_by_key(|(time, record)| (*time, record.partition, record.offset));
     newest.drain(..newest.len().saturating_sub(count));
 }
@@ -172,6 +172,7 @@ impl<'a> Partition<'a> {
             .config
             .string("isolation.level")
             .is_some_and(|level| level.eq_ignore_ascii_case("read_committed"));
+
         let mut runs = Vec::new();
         for history in history.runs() {
             let open = if only_committed {
@@ -179,16 +180,17 @@ impl<'a> Partition<'a> {
             } else {
                 Vec::new()
             };
-            let (start, undecided) = (
-                history.start_offset(),
-                open.iter().find(|txn| txn.is_aborted.is_none()),
-            );
+
+            // With `read_committed`, a run ends before the first transaction of unknown outcome.
+            let start = history.start_offset();
+            let undecided = open.iter().find(|txn| txn.is_aborted.is_none());
+            let end = undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start));
             runs.push(SegmentRun {
-                offsets: start
-                    ..undecided.map_or(history.end_offset(), |txn| txn.first_offset.max(start)),
+                offsets: start..end,
                 history,
             });
         }
+
         Ok(Partition {
             request,
             storage,
@@ -209,11 +211,14 @@ impl<'a> Partition<'a> {
             _ => history.start_offset(),
         };
         let end = self.request.end_offset.unwrap_or(i64::MAX);
+
         let Some(to) = self.request.to else {
             return Ok(start..end);
         };
+
         // As when reading from a broker, stop at the first data record past `--to`.
-        let mut cursor = self.cursor(self.offset_for_time(history, to).await?.max(start)..end);
+        let first_candidate = self.offset_for_time(history, to).await?.max(start);
+        let mut cursor = self.cursor(first_candidate..end);
         while let Some(batch) = cursor.next().await? {
             for record in batch.records() {
                 let record = record?;
@@ -268,13 +273,14 @@ impl<'a> Partition<'a> {
                 if printer.has_reached_limit() {
                     return Ok(wanted.start..record.offset);
                 }
-                if printer.is_due() {
+                if printer.should_flush() {
                     printer.progress.add(0, printer.buffer.len() as u64);
                     printer.flush_to_writer(writer).await?;
                 }
             }
             printer.progress.add(printer.count - count_before, 0);
         }
+
         printer.flush_to_writer(writer).await?;
         Ok(wanted)
     }
@@ -288,67 +294,62 @@ impl<'a> Partition<'a> {
         count: usize,
         last: &mut VecDeque<ConsumerRecord>,
     ) -> Result<i64, EndReason> {
-        let (decoding, search, progress) = (
-            printer.decoding.as_deref_mut(),
-            &mut printer.search,
-            &mut printer.progress,
-        );
-        let mut sieve = TailFilter {
-            filter: &self.request.filter,
-            decoding,
-            search,
-            progress,
-            skips_errors: self.request.skip_errors,
-        };
-        let mut end = self
-            .runs
-            .last()
-            .map_or(0, |run| run.offsets.end)
-            .min(wanted.end);
+        let mut filter = printer.tail_filter();
+        let readable_end = self.runs.last().map_or(0, |run| run.offsets.end);
+        let mut end = readable_end.min(wanted.end);
+
+        // Read ever larger windows backwards, until enough records have passed the filter.
         let mut window = count as i64;
         while last.len() < count && end > wanted.start {
             let start = end.saturating_sub(window).max(wanted.start);
-            let (mut cursor, mut earlier) = (self.cursor(start..end), VecDeque::new());
+            let mut cursor = self.cursor(start..end);
+            let mut earlier = VecDeque::new();
             while let Some(batch) = cursor.next().await? {
                 for record in batch.records() {
                     let record = record?;
-                    if sieve.passes(&PrintableRecord::from(&record)).await? {
+                    if filter.passes(&PrintableRecord::from(&record)).await? {
                         earlier.push_back(record);
                     }
                     if earlier.len() + last.len() > count {
                         earlier.pop_front();
                     }
                 }
-                sieve.progress.add(0, 0);
+                filter.progress.add(0, 0);
             }
+
             earlier.append(last);
-            (*last, end, window) = (earlier, start, window.saturating_mul(GROWTH_FACTOR));
+            *last = earlier;
+            end = start;
+            window = window.saturating_mul(GROWTH_FACTOR);
         }
-        Ok(last
-            .front()
-            .filter(|_| last.len() == count)
-            .map_or(end, |record| record.offset)
-            .max(wanted.start))
+
+        let first_covered = match last.front() {
+            Some(record) if last.len() == count => record.offset,
+            _ => end,
+        };
+        Ok(first_covered.max(wanted.start))
     }
 
     /// Reports the offsets in `covered` that were not read, and returns the number of gaps.
     fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
         let name = format!("{}-{}", history.topic, history.partition);
-        let matters =
+        let overlaps =
             |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
-        let (start, end) = (history.start_offset(), history.end_offset());
+
+        let start = history.start_offset();
+        let end = history.end_offset();
         if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
             session.warn(format_args!(
                 "the bucket has the offsets {start} to {} of {name}",
                 end - 1
             ));
         }
-        for withheld in self
+
+        let undecided = self
             .runs
             .iter()
-            .map(|run| run.offsets.end..run.history.end_offset())
-            .filter(matters)
-        {
+            .map(|run| run.offsets.end..run.history.end_offset());
+        for withheld in undecided.filter(overlaps) {
             session.warn(format_args!(
                 "the offsets {} to {} of {name} are left out, because the bucket does not say how \
                  a transaction in them ended; --isolation-level read_uncommitted prints them",
@@ -356,7 +357,8 @@ impl<'a> Partition<'a> {
                 withheld.end - 1
             ));
         }
-        let holes: Vec<Range<i64>> = history.holes().into_iter().filter(matters).collect();
+
+        let holes: Vec<Range<i64>> = history.holes().into_iter().filter(overlaps).collect();
         for hole in &holes {
             session.warn(format_args!(
                 "the offsets {} to {} of {name} are missing in the bucket",

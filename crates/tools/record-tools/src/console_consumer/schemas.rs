@@ -12,6 +12,7 @@ use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
 use super::decoding::{ErrorPolicy, RecordDecoder};
 use super::formatter::Formatter;
+use super::mode::Mode;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The classes that can be named as `key.deserializer` or `value.deserializer`.
@@ -20,6 +21,13 @@ const DESERIALIZERS: [&str; 3] = [
     "io.confluent.kafka.serializers.protobuf.KafkaProtobufDeserializer",
     "io.confluent.kafka.serializers.json.KafkaJsonSchemaDeserializer",
 ];
+
+/// The first index of a [`Grid`]: whether records are decoded to print them or to search them.
+const PRINTING: usize = 0;
+const SEARCHING: usize = 1;
+
+/// A value for each purpose of decoding, and then for each of [`PARTS`]: the key and the value.
+type Grid<T> = [[T; 2]; 2];
 
 pub(crate) fn args() -> Vec<clap::Arg> {
     let decode = value(
@@ -51,7 +59,7 @@ pub(super) struct RecordDecoders {
 #[derive(Default)]
 pub(super) struct Settings {
     /// Whether a Confluent formatter is in use.
-    is_confluents: bool,
+    is_confluent_formatter: bool,
     /// Whether a Confluent deserializer is configured.
     has_deserializer: bool,
     registry: Properties,
@@ -61,60 +69,66 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Extracts the schema properties. `confluents` is the schema type of Confluent's formatter.
+    /// Extracts the schema properties. `confluent_format` is the schema type of Confluent's
+    /// formatter, if that is in use.
     pub(super) fn extract(
         properties: &mut Properties,
-        confluents: Option<SchemaType>,
-        compat: bool,
+        confluent_format: Option<SchemaType>,
+        mode: Mode,
     ) -> Result<Settings, Usage> {
         let mut settings = Settings {
-            is_confluents: confluents.is_some(),
+            is_confluent_formatter: confluent_format.is_some(),
             ..Settings::default()
         };
-        settings.codec.plain_json = confluents.is_none();
-        if compat && confluents.is_none() {
+        settings.codec.plain_json = !settings.is_confluent_formatter;
+        if mode.kafka_formatters && !settings.is_confluent_formatter {
             return Ok(settings);
         }
+
         for key in ["key.deserializer", "value.deserializer"] {
-            if properties
-                .get(key)
-                .is_some_and(|class| DESERIALIZERS.contains(&class.trim()))
-            {
-                properties.remove(key);
-                settings.has_deserializer = true;
-                let prefix = format!("{key}.");
-                let own: Vec<String> = properties
-                    .keys()
-                    .filter(|name| name.starts_with(&prefix))
-                    .cloned()
-                    .collect();
-                for name in own {
-                    let value = properties.remove(&name).unwrap_or_default();
-                    properties
-                        .entry(name[prefix.len()..].to_owned())
-                        .or_insert(value);
-                }
+            let class = properties.get(key);
+            if !class.is_some_and(|class| DESERIALIZERS.contains(&class.trim())) {
+                continue;
+            }
+            properties.remove(key);
+            settings.has_deserializer = true;
+
+            // The deserializer's own properties lose their prefix, but replace no general property.
+            let prefix = format!("{key}.");
+            let own: Vec<String> = properties
+                .keys()
+                .filter(|name| name.starts_with(&prefix))
+                .cloned()
+                .collect();
+            for name in own {
+                let value = properties.remove(&name).unwrap_or_default();
+                properties
+                    .entry(name[prefix.len()..].to_owned())
+                    .or_insert(value);
             }
         }
         settings.registry = schema_options::take_registry_properties(properties);
+
         settings.codec.preserve_field_names =
             take_boolean(properties, "preserve.json.field.name")?.unwrap_or(false);
         settings.codec.validate = take_boolean(properties, "json.fail.invalid.schema")?
-            .unwrap_or(confluents == Some(SchemaType::Json));
+            .unwrap_or(confluent_format == Some(SchemaType::Json));
+
         let separator = properties
             .remove("schema.id.separator")
             .unwrap_or_else(|| "\t".to_owned());
         settings.id_separator = take_boolean(properties, "print.schema.ids")?
             .unwrap_or(false)
             .then_some(separator);
-        if settings.is_confluents || settings.has_deserializer {
+
+        if settings.is_confluent_formatter || settings.has_deserializer {
             schema_options::refuse_unsupported(properties)?;
         }
         Ok(settings)
     }
 
-    /// Builds the key and value decoders needed for printing and for searching.
-    pub(super) fn decodings(
+    /// Builds the decoders for the parts (key, value) that are `printed` and `searched`.
+    pub(super) fn build_decoders(
         self,
         session: &mut Session,
         options: &Options,
@@ -126,132 +140,131 @@ impl Settings {
         let is_off = options.last("decode") == Some("never")
             || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
-        let codecs = [
-            self.codec.clone(),
-            CodecOptions {
-                bare_values: true,
-                ..self.codec.clone()
-            },
-        ];
-        // Indexed by purpose (printing, searching), then by part (key, value).
-        let mut decoders: [[Option<Decoder>; 2]; 2] = Default::default();
-        let mut wants_registry = [[false; 2]; 2];
-        for (at, part) in PARTS.into_iter().enumerate() {
-            let (file_flag, message_flag) = (flag_name(part, "schema"), flag_name(part, "message"));
+
+        // First load `--key-schema` and `--value-schema`. A part without a file needs a registry.
+        let mut decoders: Grid<Option<Decoder>> = Default::default();
+        let mut wants_registry: Grid<bool> = Default::default();
+        for (index, part) in PARTS.into_iter().enumerate() {
+            let file_flag = flag_name(part, "schema");
+            let message_flag = flag_name(part, "message");
             let message = options.value(&message_flag)?.map(str::to_owned);
-            let is_decoded = !is_off && deserializers[at].is_none();
-            let is_used = [
-                is_decoded && (printed[at] || options.has(&format!("filter-{}", part.name()))),
-                !is_off && searched[at],
-            ];
-            match options.value(&file_flag)? {
-                Some(_) if !is_decoded && !is_used[1] => {
-                    return Err(Usage(format!(
-                        "--{file_flag} cannot be used with a deserializer, this formatter or \
-                         --decode never"
-                    ))
-                    .into());
-                }
-                Some(path) => {
-                    let schema = schema_options::load(path, None, &folders, References::default())?;
-                    if message.is_some() && schema.parsed.schema_type() != SchemaType::Protobuf {
-                        return Err(
-                            Usage(format!("--{message_flag} is for Protobuf schemas")).into()
-                        );
-                    }
-                    for (purpose, codec) in codecs
-                        .iter()
-                        .enumerate()
-                        .filter(|(purpose, _)| *purpose == 0 || is_used[1])
-                    {
-                        let decoder = Decoder::local(
-                            &*schema.parsed,
-                            part,
-                            CodecOptions {
-                                message: message.clone(),
-                                ..codec.clone()
-                            },
-                        )?;
-                        decoders[purpose][at] = is_used[purpose].then_some(decoder);
-                    }
-                    if !is_used.contains(&true) && !session.quiet() {
-                        session.warn(format_args!(
-                            "the {0}s are not printed; add --formatter-property print.{0}=true",
-                            part.name()
-                        ));
-                    }
-                }
-                None if message.is_some() => {
+
+            let is_decoded = !is_off && deserializers[index].is_none();
+            let is_filtered = options.has(&format!("filter-{}", part.name()));
+            let is_printed = is_decoded && (printed[index] || is_filtered);
+            let is_searched = !is_off && searched[index];
+
+            let Some(path) = options.value(&file_flag)? else {
+                if message.is_some() {
                     return Err(Usage(format!("--{message_flag} needs --{file_flag} FILE")).into());
                 }
-                None => [wants_registry[0][at], wants_registry[1][at]] = is_used,
+                wants_registry[PRINTING][index] = is_printed;
+                wants_registry[SEARCHING][index] = is_searched;
+                continue;
+            };
+            if !is_decoded && !is_searched {
+                return Err(Usage(format!(
+                    "--{file_flag} cannot be used with a deserializer, this formatter or --decode \
+                     never"
+                ))
+                .into());
+            }
+
+            let schema = schema_options::load(path, None, &folders, References::default())?;
+            if message.is_some() && schema.parsed.schema_type() != SchemaType::Protobuf {
+                return Err(Usage(format!("--{message_flag} is for Protobuf schemas")).into());
+            }
+
+            let decoder_for = |purpose| {
+                let codec = CodecOptions {
+                    message: message.clone(),
+                    ..self.codec_for(purpose)
+                };
+                Decoder::local(&*schema.parsed, part, codec)
+            };
+            // The first decoder is built even if it is not used, so that its errors are reported.
+            let decoder = decoder_for(PRINTING)?;
+            decoders[PRINTING][index] = is_printed.then_some(decoder);
+            if is_searched {
+                decoders[SEARCHING][index] = Some(decoder_for(SEARCHING)?);
+            }
+
+            if !is_printed && !is_searched && !session.quiet() {
+                session.warn(format_args!(
+                    "the {0}s are not printed; add --formatter-property print.{0}=true",
+                    part.name()
+                ));
             }
         }
-        let found = match (
-            wants_registry.as_flattened().contains(&true),
-            decoders.as_flattened().iter().any(Option::is_some),
-        ) {
-            (true, _) => self.find_registry(session, options)?,
+
+        let found = if wants_registry.as_flattened().contains(&true) {
+            self.find_registry(session, options)?
+        } else if decoders.as_flattened().iter().any(Option::is_some) {
             // A schema file needs no registry, and its decoder reports a missing one itself.
-            (false, true) => self.find_registry(session, options).unwrap_or(None),
-            (false, false) => None,
+            self.find_registry(session, options).unwrap_or(None)
+        } else {
+            None
         };
+
         if let Some((registry, is_asked_for)) = found {
-            decoders
-                .as_flattened_mut()
-                .iter_mut()
-                .flatten()
-                .for_each(|of_file| of_file.enable_id_lookup(&registry));
-            if !is_asked_for && formatter.is_lossless() && !session.terminals.stdout {
-                if wants_registry[0].contains(&true) && !session.quiet() {
+            for file_decoder in decoders.as_flattened_mut().iter_mut().flatten() {
+                file_decoder.enable_id_lookup(&registry);
+            }
+
+            let is_exact_export = formatter.is_lossless() && !session.terminals.stdout;
+            if is_exact_export && !is_asked_for {
+                if wants_registry[PRINTING].contains(&true) && !session.quiet() {
                     session.warn(
                         "this output keeps the bytes of records with a schema; --decode always \
                          prints them as JSON",
                     );
                 }
-                wants_registry[0] = [false; 2];
+                wants_registry[PRINTING] = [false; 2];
             }
-            for (purpose, at) in [(0, 0), (0, 1), (1, 0), (1, 1)]
-                .into_iter()
-                .filter(|(purpose, at)| wants_registry[*purpose][*at])
-            {
-                decoders[purpose][at] = Some(Decoder::new(
-                    registry.clone(),
-                    PARTS[at],
-                    codecs[purpose].clone(),
-                ));
+
+            for purpose in [PRINTING, SEARCHING] {
+                for (index, part) in PARTS.into_iter().enumerate() {
+                    if wants_registry[purpose][index] {
+                        let decoder = Decoder::new(registry.clone(), part, self.codec_for(purpose));
+                        decoders[purpose][index] = Some(decoder);
+                    }
+                }
             }
         }
+
         let notices = Notices::default();
-        decoders
-            .as_flattened_mut()
-            .iter_mut()
-            .flatten()
-            .for_each(|decoder| decoder.share_notices(&notices));
-        let decoding = |decoders: [Option<Decoder>; 2], tolerance| {
-            decoders
-                .iter()
-                .any(Option::is_some)
-                .then(|| Box::new(RecordDecoder::new(decoders, tolerance)))
+        for decoder in decoders.as_flattened_mut().iter_mut().flatten() {
+            decoder.share_notices(&notices);
+        }
+
+        let record_decoder = |decoders: [Option<Decoder>; 2], policy| {
+            let has_decoder = decoders.iter().any(Option::is_some);
+            has_decoder.then(|| Box::new(RecordDecoder::new(decoders, policy)))
         };
+        let policy = if self.is_confluent_formatter {
+            ErrorPolicy::Named
+        } else {
+            ErrorPolicy::Mixed
+        };
+
         let [printed, searched] = decoders;
-        let printed = decoding(
-            printed,
-            if self.is_confluents {
-                ErrorPolicy::Named
-            } else {
-                ErrorPolicy::Mixed
-            },
-        );
+        let printed = record_decoder(printed, policy);
         if printed.is_some() {
-            let hides_header_values =
-                self.is_confluents && (session.compat() || !session.terminals.stdout);
+            let is_pretty = Mode::of(session).pretty_prints && session.terminals.stdout;
+            let hides_header_values = self.is_confluent_formatter && !is_pretty;
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
+
         Ok(RecordDecoders {
             printed,
-            searched: decoding(searched, ErrorPolicy::Mixed),
+            searched: record_decoder(searched, ErrorPolicy::Mixed),
         })
+    }
+
+    fn codec_for(&self, purpose: usize) -> CodecOptions {
+        let mut codec = self.codec.clone();
+        codec.bare_values |= purpose == SEARCHING;
+        codec
     }
 
     /// Returns the schema registry, and whether the command line explicitly requested decoding.
@@ -260,47 +273,51 @@ impl Settings {
         session: &mut Session,
         options: &Options,
     ) -> anyhow::Result<Option<(Registry, bool)>> {
+        let mode = Mode::of(session);
+        let always_decodes = options.last("decode") == Some("always");
         let has_file = options.has("key-schema") || options.has("value-schema");
-        if self.has_deserializer
-            || (options.last("decode") == Some("always") && !has_file && !self.is_confluents)
-        {
-            return schema_registry::require(session, options, &self.registry)
-                .map(|registry| Some((registry, true)));
+        if self.has_deserializer || (always_decodes && !has_file && !self.is_confluent_formatter) {
+            let registry = schema_registry::require(session, options, &self.registry)?;
+            return Ok(Some((registry, true)));
         }
-        let typed = options.occurrences(&["command-property", "consumer-property"]);
-        let is_typed = !session.compat()
-            && (self.registry.contains_key(URL)
-                || typed.iter().any(|(_, pair)| pair.starts_with(URL)));
-        if is_typed
-            || self.is_confluents
+
+        let client_properties = options.occurrences(&["command-property", "consumer-property"]);
+        let has_url_property = self.registry.contains_key(URL)
+            || client_properties
+                .iter()
+                .any(|(_, pair)| pair.starts_with(URL));
+        let is_asked_for = (mode.discovers_registry && has_url_property)
+            || self.is_confluent_formatter
             || schema_options::has_registry_flag(options)
-            || options.last("decode") == Some("always")
-        {
-            return Ok(schema_options::registry(
+            || always_decodes;
+        if is_asked_for {
+            let found = schema_options::registry(
                 session,
                 options,
                 &self.registry,
-                self.is_confluents,
-            )?
-            .map(|registry| (registry, true)));
+                self.is_confluent_formatter,
+            )?;
+            return Ok(found.map(|registry| (registry, true)));
         }
-        if session.compat() {
+        if !mode.discovers_registry {
             return Ok(None);
         }
-        match schema_registry::find(session, options, &self.registry) {
+
+        let found = match schema_registry::find(session, options, &self.registry) {
             // Piped output must not depend on whether a registry happens to be running.
-            Ok(None) if session.terminals.stdout && self.registry.is_empty() => Ok(runtime()?
-                .block_on(local_registry::find(session, options))
-                .map(|registry| (registry, false))),
-            Ok(found) => Ok(found.map(|registry| (registry, false))),
+            Ok(None) if session.terminals.stdout && self.registry.is_empty() => {
+                runtime()?.block_on(local_registry::find(session, options))
+            }
+            Ok(found) => found,
             // Only warn, so that bad registry settings do not block reading schemaless topics.
             Err(error) => {
                 session.warn(format_args!(
                     "the schema registry cannot be used, so records are not decoded with it: {}",
                     one_line(&error)
                 ));
-                Ok(None)
+                None
             }
-        }
+        };
+        Ok(found.map(|registry| (registry, false)))
     }
 }

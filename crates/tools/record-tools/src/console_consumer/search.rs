@@ -16,6 +16,7 @@ use super::decoding::RecordDecoder;
 use super::deserializer::Deserializer;
 use super::formatter::FormatError;
 use super::key::{self, KeySearch};
+use super::mode::Mode;
 use super::stop::StopSignal;
 use super::unknown_fields::UnknownFields;
 use crate::query::{AbortReason, Query};
@@ -65,16 +66,17 @@ pub(crate) struct Search {
 
 impl Search {
     /// Compiles the filters. The caller must then call [`Search::set_deserializers`].
-    pub(super) fn read(options: &Options, compat: bool) -> Result<Search, Usage> {
+    pub(super) fn read(options: &Options, mode: Mode) -> Result<Search, Usage> {
         let condition = |text| {
             Query::compile_condition(text).map_err(|reason| Usage(format!("--where: {reason}")))
         };
         let selection = |text| {
             Query::compile_selection(text).map_err(|reason| Usage(format!("--select: {reason}")))
         };
+
         let key_text = options
             .value("key")?
-            .filter(|_| key::as_deserializer_name(options, compat).is_none());
+            .filter(|_| key::as_deserializer_name(options, mode).is_none());
         if options.has("all-partitions") && key_text.is_none() {
             return Err(Usage::new(
                 "--all-partitions requires --key; all partitions are read by default",
@@ -84,6 +86,7 @@ impl Search {
         if options.has("raw-output") && !options.has("select") {
             return Err(Usage::new("--raw-output requires --select"));
         }
+
         Ok(Search {
             key_text: key_text.map(str::to_owned),
             conditions: options
@@ -107,22 +110,25 @@ impl Search {
             .as_deref()
             .map(|text| KeySearch::new(text, key))
             .transpose()?;
-        let reads = |at: usize| {
+
+        // Part 0 is the key, and part 1 is the value.
+        let reads = |part: usize| {
             self.conditions
                 .iter()
                 .chain(&self.selection)
-                .any(|query| query.reads()[at])
+                .any(|query| query.reads()[part])
         };
-        let needs = [
+        let needs_decoding = [
             key.is_none() && (self.key.is_some() || reads(0)),
             value.is_none_or(Deserializer::is_byte_encoding) && reads(1),
         ];
+
         self.deserializers = [
             key.filter(|_| reads(0)),
             value.filter(|value| value.prints_json() && reads(1)),
             headers,
         ];
-        Ok(needs)
+        Ok(needs_decoding)
     }
 
     /// Returns the first search flag that was specified.
@@ -147,9 +153,12 @@ impl Search {
 
     /// Lets a signal interrupt a running filter. Must be called inside a tokio runtime.
     pub(super) fn set_interrupt(&mut self, stop: &StopSignal) {
-        let (flag, stop) = (Arc::new(AtomicBool::new(false)), stop.clone());
-        self.queries()
-            .for_each(|query| query.set_interrupt(Arc::clone(&flag)));
+        let flag = Arc::new(AtomicBool::new(false));
+        for query in self.queries() {
+            query.set_interrupt(Arc::clone(&flag));
+        }
+
+        let stop = stop.clone();
         tokio::spawn(async move {
             stop.wait().await;
             flag.store(true, Ordering::Relaxed);
@@ -171,15 +180,18 @@ impl Search {
         if self.key.is_none() && self.conditions.is_empty() && self.selection.is_none() {
             return Some(Ok(true));
         }
-        let passes = self
-            .decoding
-            .as_mut()
-            .is_none_or(|decoding| decoding.decode(record))
-            .then(|| self.test(record));
-        if let (Some(Ok(false)), Some(decoding)) = (&passes, &self.decoding) {
+
+        if let Some(decoding) = &mut self.decoding
+            && !decoding.decode(record)
+        {
+            return None;
+        }
+
+        let passes = self.test(record);
+        if let (Ok(false), Some(decoding)) = (&passes, &self.decoding) {
             self.unsearched.add(record, decoding.unknown_fields());
         }
-        passes
+        Some(passes)
     }
 
     fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
@@ -187,58 +199,57 @@ impl Search {
             .decoding
             .as_ref()
             .map_or(*record, |decoding| decoding.view(record));
-        if self
-            .key
-            .as_mut()
-            .is_some_and(|key| !key.matches(record, &decoded))
+        if let Some(key) = &mut self.key
+            && !key.matches(record, &decoded)
         {
             return Ok(false);
         }
-        let [of_key, of_value, of_headers] = self.deserializers;
-        let (key, value) = (
-            deserialize_part(of_key, decoded.key)?,
-            deserialize_part(of_value, decoded.value)?,
-        );
-        let header = |header: &RecordHeader| -> Result<RecordHeader, FormatError> {
+
+        let [key_deserializer, value_deserializer, headers_deserializer] = self.deserializers;
+        let key = deserialize_part(key_deserializer, decoded.key)?;
+        let value = deserialize_part(value_deserializer, decoded.value)?;
+        let deserialize_header = |header: &RecordHeader| -> Result<RecordHeader, FormatError> {
+            let value = deserialize_part(headers_deserializer, header.value.as_deref())?;
             Ok(RecordHeader {
                 key: header.key.clone(),
-                value: deserialize_part(of_headers, header.value.as_deref())?.map(Bytes::from),
+                value: value.map(Bytes::from),
             })
         };
-        let headers: Option<Vec<RecordHeader>> = of_headers
-            .map(|_| decoded.headers.iter().map(header).collect())
+        let headers: Option<Vec<RecordHeader>> = headers_deserializer
+            .map(|_| decoded.headers.iter().map(deserialize_header).collect())
             .transpose()?;
-        let seen = PrintableRecord {
+
+        let key_format = if key_deserializer.is_some_and(Deserializer::prints_json) {
+            DataFormat::Json(None)
+        } else {
+            decoded.shown[0]
+        };
+        let input = PrintableRecord {
             key: key.as_deref().or(decoded.key),
             value: value.as_deref().or(decoded.value),
             headers: headers.as_deref().unwrap_or(decoded.headers),
-            shown: &[
-                if of_key.is_some_and(Deserializer::prints_json) {
-                    DataFormat::Json(None)
-                } else {
-                    decoded.shown[0]
-                },
-                decoded.shown[1],
-            ],
+            shown: &[key_format, decoded.shown[1]],
             ..decoded
         };
-        let stopped = |flag: &str, excess: AbortReason| {
-            FormatError::new(format!("--{flag} was stopped, because {excess}"))
+
+        let stopped = |flag: &str, reason: AbortReason| {
+            FormatError::new(format!("--{flag} was stopped, because {reason}"))
         };
         for condition in &mut self.conditions {
-            if !condition
-                .test(&seen)
-                .map_err(|excess| stopped("where", excess))?
-            {
+            let is_match = condition
+                .test(&input)
+                .map_err(|reason| stopped("where", reason))?;
+            if !is_match {
                 return Ok(false);
             }
         }
+
         let Some(selection) = &mut self.selection else {
             return Ok(true);
         };
         self.selected = selection
-            .select(&seen, self.is_raw)
-            .map_err(|excess| stopped("select", excess))?;
+            .select(&input, self.is_raw)
+            .map_err(|reason| stopped("select", reason))?;
         Ok(!self.selected.is_empty())
     }
 
@@ -249,18 +260,17 @@ impl Search {
 
     /// Reports the records that the filters have skipped since the last call, and likely mistakes.
     pub(super) fn conclude(&mut self, session: &mut Session) {
-        let named = self
-            .conditions
-            .iter()
-            .map(|query| ("--where", query))
-            .chain(self.selection.iter().map(|query| ("--select", query)));
-        named
-            .flat_map(|(flag, query)| query.notices(flag))
-            .for_each(|notice| session.warn(notice));
-        self.unsearched
-            .notice("the search has not seen")
-            .into_iter()
-            .for_each(|notice| session.warn(notice));
+        let conditions = self.conditions.iter().map(|query| ("--where", query));
+        let selection = self.selection.iter().map(|query| ("--select", query));
+        for (flag, query) in conditions.chain(selection) {
+            for notice in query.notices(flag) {
+                session.warn(notice);
+            }
+        }
+        if let Some(notice) = self.unsearched.notice("the search has not seen") {
+            session.warn(notice);
+        }
+
         self.restart();
     }
 }
@@ -272,6 +282,7 @@ fn deserialize_part(
     let Some((deserializer, bytes)) = deserializer.zip(bytes) else {
         return Ok(None);
     };
+
     let mut text = Vec::new();
     deserializer.write(bytes, &mut text)?;
     Ok(Some(text))

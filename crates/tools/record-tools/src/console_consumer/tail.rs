@@ -14,9 +14,10 @@ use ottla_wire::internal::Collect;
 
 use super::decoding::RecordDecoder;
 use super::filter::Filter;
+use super::formatter::with_record_position;
+use super::outcome::EndReason;
 use super::partitions::offsets_known_before_time;
 use super::progress::Progress;
-use super::reading::{EndReason, with_record_position};
 use super::search::Search;
 use crate::to_print::PrintableRecord;
 
@@ -47,15 +48,18 @@ impl TailFilter<'_> {
         if let Some(decoding) = &mut self.search.decoding {
             decoding.fetch_and_decode(record).await?;
         }
+
         let is_found = match self.search.passes(record).transpose() {
             Ok(is_found) => is_found == Some(true),
             // Keep the record: printing will report and skip it like any other unprintable one.
             Err(_) if self.skips_errors => true,
             Err(error) => return Err(with_record_position(record, error)),
         };
-        Ok(is_found
-            && RecordDecoder::matches_filter(self.decoding.as_deref_mut(), self.filter, record)
-                .await?)
+
+        if !is_found {
+            return Ok(false);
+        }
+        RecordDecoder::matches_filter(self.decoding.as_deref_mut(), self.filter, record).await
     }
 }
 
@@ -65,40 +69,37 @@ pub(super) async fn last_records(
     consumer: &Consumer,
     partitions: &BTreeMap<TopicPartition, OffsetBounds>,
     count: usize,
-    mut sieve: TailFilter<'_>,
+    mut filter: TailFilter<'_>,
 ) -> Result<Vec<ConsumerRecord>, EndReason> {
     let mut window = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
-        let stretches = partitions
-            .iter()
-            .map(|(partition, OffsetBounds { beginning, end })| {
-                (
-                    partition.clone(),
-                    ScanRange::new(end.saturating_sub(window).max(*beginning), *end),
-                )
-            });
+        let ranges = partitions.iter().map(|(partition, bounds)| {
+            let start = bounds.end.saturating_sub(window).max(bounds.beginning);
+            (partition.clone(), ScanRange::new(start, bounds.end))
+        });
         let mut pass = ScanPass {
-            stretches: stretches.collect_map(),
+            ranges: ranges.collect_map(),
             newest: BinaryHeap::new(),
             count,
         };
-        sieve.search.restart();
-        pass.read(consumer, &mut sieve).await?;
-        let may_have_more = |(partition, stretch): (&TopicPartition, &ScanRange)| {
-            stretch.records < count
-                && stretch.start
-                    > partitions
-                        .get(partition)
-                        .map_or(0, |extent| extent.beginning)
+        filter.search.restart();
+        pass.read(consumer, &mut filter).await?;
+
+        let may_have_more = |(partition, range): (&TopicPartition, &ScanRange)| {
+            let beginning = partitions
+                .get(partition)
+                .map_or(0, |bounds| bounds.beginning);
+            range.records < count && range.start > beginning
         };
-        if !pass.stretches.iter().any(may_have_more) {
+        if !pass.ranges.iter().any(may_have_more) {
             let newest = pass.newest.into_sorted_vec();
             return Ok(newest
                 .into_iter()
                 .rev()
-                .map(|Reverse(held)| held.record)
+                .map(|Reverse(candidate)| candidate.record)
                 .collect());
         }
+
         window = window.saturating_mul(GROWTH_FACTOR);
     }
 }
@@ -113,20 +114,20 @@ pub(super) async fn clamp_ends_to_time(
     // The caller reports the partitions whose end is unknown.
     ends.retain(|partition, _| unsure.contains_key(partition));
     unsure.retain(|partition, offset| *offset < ends[partition]);
+
+    // The broker's lookup gives only a lower bound, so read on from there.
     consumer.assign(unsure.keys().cloned());
-    unsure
-        .iter()
-        .try_for_each(|(partition, offset)| consumer.seek(partition, *offset))?;
+    for (partition, offset) in &unsure {
+        consumer.seek(partition, *offset)?;
+    }
+
     while !unsure.is_empty() {
-        for record in consumer
-            .poll(END_CHECK_INTERVAL)
-            .await?
-            .iter()
-            .filter(|record| record.timestamp >= to)
-        {
+        let records = consumer.poll(END_CHECK_INTERVAL).await?;
+        for record in records.into_iter().filter(|record| record.timestamp >= to) {
             ends.entry(TopicPartition::new(&*record.topic, record.partition))
                 .and_modify(|end| *end = record.offset.min(*end));
         }
+
         for partition in consumer.assignment() {
             if consumer.position(&partition).await? >= ends[&partition] {
                 unsure.remove(&partition);
@@ -162,7 +163,7 @@ impl ScanRange {
 /// A candidate record for the `--tail` output.
 struct TailRecord {
     /// The sort key: (timestamp, partition, offset).
-    place: (i64, i32, i64),
+    sort_key: (i64, i32, i64),
     record: ConsumerRecord,
 }
 
@@ -182,15 +183,15 @@ impl PartialOrd for TailRecord {
 
 impl Ord for TailRecord {
     fn cmp(&self, other: &TailRecord) -> std::cmp::Ordering {
-        self.place
-            .cmp(&other.place)
+        self.sort_key
+            .cmp(&other.sort_key)
             .then_with(|| self.record.topic.cmp(&other.record.topic))
     }
 }
 
 /// Reads each range once and keeps the newest records.
 struct ScanPass {
-    stretches: BTreeMap<TopicPartition, ScanRange>,
+    ranges: BTreeMap<TopicPartition, ScanRange>,
     /// A min-heap of the newest records, so that the oldest is evicted first.
     newest: BinaryHeap<Reverse<TailRecord>>,
     count: usize,
@@ -200,55 +201,56 @@ impl ScanPass {
     async fn read(
         &mut self,
         consumer: &Consumer,
-        sieve: &mut TailFilter<'_>,
+        filter: &mut TailFilter<'_>,
     ) -> Result<(), EndReason> {
-        consumer.assign(self.stretches.keys().cloned());
-        for (partition, stretch) in &self.stretches {
-            consumer.seek(partition, stretch.start)?;
+        consumer.assign(self.ranges.keys().cloned());
+        for (partition, range) in &self.ranges {
+            consumer.seek(partition, range.start)?;
         }
-        while self.stretches.values().any(|stretch| !stretch.is_read) {
+
+        while self.ranges.values().any(|range| !range.is_read) {
             for record in consumer.poll(END_CHECK_INTERVAL).await? {
                 let partition = TopicPartition::new(&*record.topic, record.partition);
                 let is_within = self
-                    .stretches
+                    .ranges
                     .get(&partition)
-                    .is_some_and(|stretch| record.offset < stretch.end);
-                let is_wanted = is_within && sieve.passes(&PrintableRecord::from(&record)).await?;
-                self.take(record, is_wanted);
+                    .is_some_and(|range| record.offset < range.end);
+                let is_wanted = is_within && filter.passes(&PrintableRecord::from(&record)).await?;
+                self.add(record, is_wanted);
             }
-            sieve.progress.add(0, 0);
-            for (partition, stretch) in self
-                .stretches
-                .iter_mut()
-                .filter(|(_, stretch)| !stretch.is_read)
-            {
+            filter.progress.add(0, 0);
+
+            let unread = self.ranges.iter_mut().filter(|(_, range)| !range.is_read);
+            for (partition, range) in unread {
                 // A position that is not known yet is checked again next time.
                 if let Ok(position) =
                     tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await
                 {
-                    stretch.is_read = position? >= stretch.end;
+                    range.is_read = position? >= range.end;
                 }
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, record: ConsumerRecord, is_wanted: bool) {
+    fn add(&mut self, record: ConsumerRecord, is_wanted: bool) {
         let partition = TopicPartition::new(&*record.topic, record.partition);
-        let Some(stretch) = self
-            .stretches
+        let Some(range) = self
+            .ranges
             .get_mut(&partition)
-            .filter(|stretch| record.offset < stretch.end)
+            .filter(|range| record.offset < range.end)
         else {
             return;
         };
-        stretch.time = stretch.time.max(record.timestamp);
+
+        range.time = range.time.max(record.timestamp);
         if !is_wanted {
             return;
         }
-        stretch.records += 1;
+
+        range.records += 1;
         self.newest.push(Reverse(TailRecord {
-            place: (stretch.time, record.partition, record.offset),
+            sort_key: (range.time, record.partition, record.offset),
             record,
         }));
         if self.newest.len() > self.count {
@@ -278,10 +280,10 @@ mod tests {
 
     #[test]
     fn tail_keeps_the_newest_records_in_partition_order() {
-        let stretches =
+        let ranges =
             [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
         let mut pass = ScanPass {
-            stretches: BTreeMap::from(stretches),
+            ranges: BTreeMap::from(ranges),
             newest: BinaryHeap::new(),
             count: 4,
         };
@@ -296,7 +298,7 @@ mod tests {
             (1, 3, 700),
             (1, 10, 900),
         ] {
-            pass.take(record(partition, offset, timestamp), timestamp != 700);
+            pass.add(record(partition, offset, timestamp), timestamp != 700);
         }
         let kept = pass
             .newest

@@ -7,10 +7,10 @@ use ottla_client::consumer::Consumer;
 use tokio::time::Instant;
 
 use super::options::ConsumerArgs;
+use super::outcome::EndReason;
 use super::partitions::{FoundPartitions, PartitionFinder, Source};
-use super::reading::EndReason;
 
-const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before printing a waiting notice.
 const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,10 @@ pub(super) async fn wait_for_topic(
     let Source::Topics(topics) = &request.source else {
         return Ok((None, false));
     };
-    let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
+
+    let started_at = Instant::now();
+    let mut was_missing = false;
+    let mut has_warned = false;
     loop {
         match finder.find(consumer).await {
             Ok(Some(found)) => return Ok((Some(found), was_missing)),
@@ -35,18 +38,18 @@ pub(super) async fn wait_for_topic(
             Err(error) => return Err(error.into()),
         }
         was_missing = true;
-        let is_over = request
+
+        let has_timed_out = request
             .timeout
-            .is_some_and(|timeout| began.elapsed() >= timeout);
-        if session.compat() {
-            if is_over {
+            .is_some_and(|timeout| started_at.elapsed() >= timeout);
+        let is_notice_due = request.timeout.is_none() || started_at.elapsed() >= NOTICE_DELAY;
+        if !request.mode.reports_missing_topics {
+            if has_timed_out {
                 return Err(EndReason::Idle);
             }
-        } else if is_over || request.has_fixed_end() || topics.len() > 1 {
-            return Err(EndReason::Failed(
-                finder.missing_topic_error(consumer).await,
-            ));
-        } else if !has_warned && (request.timeout.is_none() || began.elapsed() >= NOTICE_DELAY) {
+        } else if has_timed_out || request.has_fixed_end() || topics.len() > 1 {
+            return Err(finder.missing_topic_error(consumer).await.into());
+        } else if !has_warned && is_notice_due {
             has_warned = true;
             let (topic, near) = finder.missing(consumer).await;
             let near = near
@@ -56,6 +59,7 @@ pub(super) async fn wait_for_topic(
                 "topic '{topic}' does not exist yet, waiting for it{near}"
             ));
         }
+
         tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
     }
 }

@@ -1,8 +1,6 @@
 //! Prints the default formatter's columns and a template's fields, per the formatter properties.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io::Write;
 
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::terminal::mark_trusted_bytes;
@@ -10,7 +8,7 @@ use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
 
 use super::{FormatError, PROPERTY_NAMES};
-use crate::console_consumer::deserializer::{self, Deserializer};
+use crate::console_consumer::deserializer::{self, Deserializer, append};
 use crate::console_consumer::terminal_style::TerminalStyle;
 use crate::readable::Layout;
 use crate::template::Field;
@@ -40,15 +38,15 @@ pub(crate) struct Columns {
     /// The separator before a schema id, if ids are printed.
     pub(super) id_separator: Option<Vec<u8>>,
     pub(super) hides_header_values: bool,
-    pub(super) look: Option<TerminalStyle>,
+    pub(super) style: Option<TerminalStyle>,
     /// Mimic Kafka: never print leader epochs, and pass the null literal through the deserializer.
-    compat: bool,
+    kafka_quirks: bool,
 }
 
 impl Columns {
     pub(crate) fn new(
         properties: &BTreeMap<String, String>,
-        compat: bool,
+        kafka_quirks: bool,
         warn: &mut dyn FnMut(String),
     ) -> anyhow::Result<Columns> {
         let shown = |key: &str, default| {
@@ -63,32 +61,35 @@ impl Columns {
                 .as_bytes()
                 .to_vec()
         };
+
         let [key_deserializer, value_deserializer, headers_deserializer] =
-            named_deserializers(properties, compat, warn)?;
-        if !compat {
-            let known = |key: &str| {
+            named_deserializers(properties, kafka_quirks, warn)?;
+        if !kafka_quirks {
+            let prefixes = [
+                "key.deserializer",
+                "value.deserializer",
+                "headers.deserializer",
+                "header.deserializer",
+            ];
+            let is_known = |key: &str| {
                 PROPERTY_NAMES.contains(&key)
-                    || [
-                        "key.deserializer",
-                        "value.deserializer",
-                        "headers.deserializer",
-                        "header.deserializer",
-                    ]
-                    .iter()
-                    .any(|it| key.starts_with(it))
+                    || prefixes.iter().any(|prefix| key.starts_with(prefix))
             };
-            for key in properties.keys().filter(|key| !known(key)) {
+
+            for key in properties.keys().filter(|key| !is_known(key)) {
                 let near = suggest::closest(key, PROPERTY_NAMES.iter().copied())
                     .map(|near| format!("; did you mean {near}?"))
                     .unwrap_or_default();
                 warn(format!("the formatter has no property '{key}'{near}"));
             }
         }
-        let time_format = match properties.get("timestamp.format").filter(|_| !compat) {
+
+        let time_format = match properties.get("timestamp.format").filter(|_| !kafka_quirks) {
             Some(text) => TimeFormat::parse(text)
                 .map_err(|reason| Usage(format!("timestamp.format: {reason}")))?,
             None => TimeFormat::default(),
         };
+
         Ok(Columns {
             timestamp: shown("print.timestamp", false),
             partition: shown("print.partition", false),
@@ -109,8 +110,8 @@ impl Columns {
             time_format,
             id_separator: None,
             hides_header_values: false,
-            look: None,
-            compat,
+            style: None,
+            kafka_quirks,
         })
     }
 
@@ -141,19 +142,23 @@ impl Columns {
                 &self.key_separator
             });
         };
+
         if self.timestamp {
             append(out, format_args!("{}:", record.timestamp_type.name()));
             self.time(record.timestamp, out);
             end_column(out);
         }
+
         if self.partition {
             append(out, format_args!("Partition:{}", record.partition));
             end_column(out);
         }
+
         if self.offset {
             append(out, format_args!("Offset:{}", record.offset));
             end_column(out);
         }
+
         if self.delivery {
             match record.delivery_count {
                 Some(count) => append(out, format_args!("Delivery:{count}")),
@@ -161,35 +166,34 @@ impl Columns {
             }
             end_column(out);
         }
+
         if self.epoch {
-            match record.leader_epoch.filter(|_| !self.compat) {
+            match record.leader_epoch.filter(|_| !self.kafka_quirks) {
                 Some(epoch) => append(out, format_args!("Epoch:{epoch}")),
                 None => out.extend_from_slice(b"Epoch:NOT_PRESENT"),
             }
             end_column(out);
         }
+
         if self.headers {
             if record.headers.is_empty() {
                 out.extend_from_slice(b"NO_HEADERS");
             }
-            for (at, header) in record.headers.iter().enumerate() {
-                if at > 0 {
+            for (index, header) in record.headers.iter().enumerate() {
+                if index > 0 {
                     out.extend_from_slice(&self.headers_separator);
                 }
                 Deserializer::String.write(&header.key, out)?;
                 out.push(b':');
-                self.column(
-                    self.headers_deserializer,
-                    header
-                        .value
-                        .as_deref()
-                        .filter(|_| !self.hides_header_values),
-                    Layout::OneLine,
-                    out,
-                )?;
+                let value = header
+                    .value
+                    .as_deref()
+                    .filter(|_| !self.hides_header_values);
+                self.column(self.headers_deserializer, value, Layout::OneLine, out)?;
             }
             end_column(out);
         }
+
         if self.key {
             self.column(self.key_deserializer, record.key, Layout::OneLine, out)?;
             if self.key_deserializer.is_none() {
@@ -197,6 +201,7 @@ impl Columns {
             }
             end_column(out);
         }
+
         if self.value {
             self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
             self.schema_id(record.shown[1], b"null", out);
@@ -212,15 +217,17 @@ impl Columns {
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         let plain = TerminalStyle::default();
-        let look = self.look.as_ref().unwrap_or(&plain);
+        let style = self.style.as_ref().unwrap_or(&plain);
+
         // Escape keys and headers even when piped, to keep each on one line.
         let line = |deserializer, bytes, out: &mut Vec<u8>| {
             let mut text = Vec::new();
             self.bytes(deserializer, bytes, &mut text)?;
-            look.write(&text, Layout::OneLine, out);
+            style.write(&text, Layout::OneLine, out);
             out.push(b'\n');
             Ok::<(), FormatError>(())
         };
+
         let PrintableRecord {
             topic,
             partition,
@@ -233,24 +240,22 @@ impl Columns {
         } else {
             ""
         };
-        look.label(
-            &format!(
-                "{topic}  partition {partition}  offset {offset}  {}{tombstone}",
-                self.time_format.text(timestamp)
-            ),
-            out,
-        );
+        let time = self.time_format.text(timestamp);
+        let heading = format!("{topic}  partition {partition}  offset {offset}  {time}{tombstone}");
+        style.label(&heading, out);
         out.push(b'\n');
+
         if self.key && record.key.is_some() {
-            look.label("key: ", out);
+            style.label("key: ", out);
             line(self.key_deserializer, record.key, out)?;
         }
         for header in record.headers.iter().filter(|_| self.headers) {
-            look.label("header: ", out);
-            look.write(&header.key, Layout::OneLine, out);
+            style.label("header: ", out);
+            style.write(&header.key, Layout::OneLine, out);
             out.push(b'=');
             line(self.headers_deserializer, header.value.as_deref(), out)?;
         }
+
         if self.value {
             self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
             self.schema_id(record.shown[1], b"null", out);
@@ -264,6 +269,7 @@ impl Columns {
         let Some(separator) = &self.id_separator else {
             return;
         };
+
         out.extend_from_slice(separator);
         match shown {
             DataFormat::Json(Some(id)) => append(out, format_args!("{id}")),
@@ -298,8 +304,8 @@ impl Columns {
             }
             Field::Timestamp => self.time(record.timestamp, out),
             Field::Headers => {
-                for (at, header) in record.headers.iter().enumerate() {
-                    if at > 0 {
+                for (index, header) in record.headers.iter().enumerate() {
+                    if index > 0 {
                         out.extend_from_slice(&self.headers_separator);
                     }
                     Deserializer::String.write(&header.key, out)?;
@@ -314,6 +320,7 @@ impl Columns {
         Ok(())
     }
 
+    /// Appends a key, a value or a header's value, styled if it goes to a terminal.
     fn column(
         &self,
         deserializer: Option<Deserializer>,
@@ -321,15 +328,16 @@ impl Columns {
         layout: Layout,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        match (&self.look, deserializer, bytes) {
-            (Some(look), None, Some(bytes)) => {
-                look.write(bytes, layout, out);
+        match (&self.style, deserializer, bytes) {
+            (Some(style), None, Some(bytes)) => {
+                style.write(bytes, layout, out);
                 Ok(())
             }
             _ => self.bytes(deserializer, bytes, out),
         }
     }
 
+    /// Appends the deserialized bytes, or the null literal.
     fn bytes(
         &self,
         deserializer: Option<Deserializer>,
@@ -337,7 +345,7 @@ impl Columns {
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         match (deserializer, bytes) {
-            (Some(deserializer), None) if self.compat => {
+            (Some(deserializer), None) if self.kafka_quirks => {
                 deserializer.write(&self.null_literal, out)
             }
             (Some(deserializer), Some(bytes)) => deserializer.write(bytes, out),
@@ -352,17 +360,17 @@ impl Columns {
 /// Returns the configured key, value and header deserializers.
 pub(crate) fn named_deserializers(
     properties: &BTreeMap<String, String>,
-    compat: bool,
+    kafka_quirks: bool,
     warn: &mut dyn FnMut(String),
 ) -> anyhow::Result<[Option<Deserializer>; 3]> {
     let mut deserializer = |key: &str| -> anyhow::Result<Option<Deserializer>> {
         let Some(class) = properties.get(key) else {
             return Ok(None);
         };
-        match Deserializer::parse(class, compat) {
+        match Deserializer::parse(class, kafka_quirks) {
             Some(found) => Ok(Some(found)),
             // Kafka's tool continues and prints the bytes unchanged.
-            None if compat => {
+            None if kafka_quirks => {
                 warn(format!("Unable to instantiate a deserializer from {class}"));
                 Ok(None)
             }
@@ -374,19 +382,16 @@ pub(crate) fn named_deserializers(
             }
         }
     };
+
     let headers_deserializer = match deserializer("headers.deserializer")? {
         // Also accept the singular spelling, which appears in Kafka's help text.
-        None if !compat => deserializer("header.deserializer")?,
+        None if !kafka_quirks => deserializer("header.deserializer")?,
         found => found,
     };
+
     Ok([
         deserializer("key.deserializer")?,
         deserializer("value.deserializer")?,
         headers_deserializer,
     ])
-}
-
-fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
-    out.write_fmt(text)
-        .expect("a Vec takes all that is written");
 }

@@ -28,45 +28,50 @@ const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 
 impl ReadLoop<'_> {
     /// Runs the periodic checks while the consumer is idle.
-    pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), EndReason> {
+    pub(super) async fn run_idle_checks(&mut self, session: &mut Session) -> Result<(), EndReason> {
         self.report_while_idle(session).await;
         if self.needs_search_hint() && self.idle_since.elapsed() >= CAUGHT_UP_IDLE_TIME {
-            self.has_explained = true;
+            self.notices.has_printed_search_hints = true;
             self.print_search_hints(session, true);
         }
+
+        // Resolve the end offsets once the time of `--to` has come, and retry failed lookups.
         if self.ends.is_none() && self.request.to.is_some_and(|to| to <= now_ms()) {
-            let all = self
-                .finder
-                .find(self.consumer)
-                .await?
-                .unwrap_or_default()
-                .all;
-            self.resolve_end_offsets(&all).await?;
-        } else if !self.unknown_ends.is_empty() && self.asked.elapsed() >= RETRY_INTERVAL {
+            let found = self.finder.find(self.consumer).await?.unwrap_or_default();
+            self.resolve_end_offsets(&found.all).await?;
+        } else if !self.unknown_ends.is_empty()
+            && self.ends_requested_at.elapsed() >= RETRY_INTERVAL
+        {
             let unknown_ends = std::mem::take(&mut self.unknown_ends);
             self.resolve_end_offsets(&unknown_ends).await?;
         }
         self.check_end_offsets(session).await?;
-        if !self.request.by_group
-            && self.ends.is_none()
-            && self.discovered.elapsed() >= DISCOVERY_INTERVAL
-        {
-            self.discovered = Instant::now();
-            // Ignore errors, since the next check retries.
-            if let Ok(Some(found)) = self.finder.find(self.consumer).await {
-                let assigned = self.consumer.assignment();
-                let new: Vec<TopicPartition> = found
-                    .all
-                    .into_iter()
-                    .filter(|partition| !assigned.contains(partition))
-                    .collect();
-                if !new.is_empty() {
-                    self.consumer
-                        .assign(assigned.into_iter().chain(new.iter().cloned()));
-                    // Read newly created partitions from the beginning.
-                    self.consumer.seek_to_beginning(&new)?;
-                }
-            }
+
+        let is_open_ended = !self.request.by_group && self.ends.is_none();
+        if is_open_ended && self.discovered_at.elapsed() >= DISCOVERY_INTERVAL {
+            self.discovered_at = Instant::now();
+            self.assign_new_partitions().await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the partitions that were created since the last check, and reads them from their start.
+    async fn assign_new_partitions(&self) -> Result<(), EndReason> {
+        // Ignore errors, since the next check retries.
+        let Ok(Some(found)) = self.finder.find(self.consumer).await else {
+            return Ok(());
+        };
+
+        let assigned = self.consumer.assignment();
+        let new: Vec<TopicPartition> = found
+            .all
+            .into_iter()
+            .filter(|partition| !assigned.contains(partition))
+            .collect();
+        if !new.is_empty() {
+            self.consumer
+                .assign(assigned.into_iter().chain(new.iter().cloned()));
+            self.consumer.seek_to_beginning(&new)?;
         }
         Ok(())
     }
@@ -76,6 +81,7 @@ impl ReadLoop<'_> {
         let Some(ends) = &self.ends else {
             return Ok(());
         };
+
         let assigned = self.consumer.assignment();
         for partition in &assigned {
             if self.reached.contains(partition) {
@@ -84,6 +90,7 @@ impl ReadLoop<'_> {
             let Some(end) = ends.get(partition) else {
                 continue;
             };
+
             // A position that is not known yet is checked again next time.
             if let Ok(position) = timeout(Duration::ZERO, self.consumer.position(partition)).await
                 && position? >= *end
@@ -91,12 +98,14 @@ impl ReadLoop<'_> {
                 self.reached.insert(partition.clone());
             }
         }
-        if !assigned
+
+        let has_read_known_ends = assigned
             .iter()
-            .all(|partition| self.reached.contains(partition) || !ends.contains_key(partition))
-        {
+            .all(|partition| self.reached.contains(partition) || !ends.contains_key(partition));
+        if !has_read_known_ends {
             return Ok(());
         }
+
         // In a group, other members read the other partitions.
         let missing: BTreeSet<TopicPartition> = self
             .unknown_ends
@@ -104,23 +113,25 @@ impl ReadLoop<'_> {
             .filter(|partition| assigned.contains(partition))
             .cloned()
             .collect_set();
-        if missing.is_empty() && self.request.by_group {
-            let unread = ends
-                .keys()
-                .chain(&self.unknown_ends)
-                .filter(|partition| !self.reached.contains(partition))
-                .cloned()
-                .collect_set();
-            self.check_other_members(session, unread).await
-        } else if missing.is_empty() {
-            Err(EndReason::Done)
-        } else if self.began.elapsed()
-            >= with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT)
-        {
-            Err(EndReason::Failed(leaderless_error(&missing)))
-        } else {
-            Ok(())
+
+        if !missing.is_empty() {
+            let limit = with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT);
+            if self.started_at.elapsed() >= limit {
+                return Err(leaderless_error(&missing).into());
+            }
+            return Ok(());
         }
+        if !self.request.by_group {
+            return Err(EndReason::Done);
+        }
+
+        let unread = ends
+            .keys()
+            .chain(&self.unknown_ends)
+            .filter(|partition| !self.reached.contains(partition))
+            .cloned()
+            .collect_set();
+        self.check_other_members(session, unread).await
     }
 
     /// Ends reading once the group has assigned all `unread` partitions to other members.
@@ -151,12 +162,14 @@ impl ReadLoop<'_> {
                 if self.reached.is_empty() {
                     let failure = Failure::new(format!("{problem}: {error}"))
                         .advise("add --follow to wait for partitions");
-                    return Err(EndReason::Failed(failure.into()));
+                    return Err(failure.into());
                 }
+
                 session.warn(format_args!("{problem}: {error}"));
                 return Err(EndReason::Done);
             }
         };
+
         if unread.is_subset(&group.of_others) {
             if self.reached.is_empty() {
                 self.report_idle_member(session, &group);
@@ -172,15 +185,10 @@ impl ReadLoop<'_> {
             .cloned()
             .collect_set();
         if !unassigned.is_empty() && group.age >= self.consumer.cluster().call_timeout() {
-            let failure = Failure::new(format!(
-                "group '{name}' has assigned {} to no member",
-                format_partitions(&unassigned)
-            ));
-            return Err(EndReason::Failed(
-                failure
-                    .advise("check that the topic exists and that all members may describe it")
-                    .into(),
-            ));
+            let names = format_partitions(&unassigned);
+            let failure = Failure::new(format!("group '{name}' has assigned {names} to no member"))
+                .advise("check that the topic exists and that all members may describe it");
+            return Err(failure.into());
         }
         Ok(())
     }
@@ -190,26 +198,29 @@ impl ReadLoop<'_> {
         let mut wait = MAX_POLL_WAIT;
         if let Some(mut timeout) = self.request.timeout {
             // The round trips before the first fetch do not show that the topic is idle.
-            if !self.has_fetched && !self.compat {
+            if !self.has_fetched && self.request.mode.allows_for_latency {
                 timeout = with_latency_allowance(self.consumer.cluster(), timeout);
             }
+
             let left = timeout.saturating_sub(self.idle_since.elapsed());
             if left.is_zero() {
                 return Err(if self.unknown_ends.is_empty() {
                     EndReason::Idle
                 } else {
-                    EndReason::Failed(leaderless_error(&self.unknown_ends))
+                    leaderless_error(&self.unknown_ends).into()
                 });
             }
             wait = wait.min(left);
         }
+
+        // Wake up in time for each of the idle checks that applies.
         if self.ends.is_some() {
             wait = wait.min(END_CHECK_INTERVAL);
         } else if let Some(to) = self.request.to {
-            wait = wait.min(Duration::from_millis(
-                u64::try_from(to - now_ms()).unwrap_or(0).max(1),
-            ));
+            let ms_left = u64::try_from(to - now_ms()).unwrap_or(0);
+            wait = wait.min(Duration::from_millis(ms_left.max(1)));
         }
+
         if self.needs_search_hint() {
             wait = wait.min(CAUGHT_UP_IDLE_TIME);
         }

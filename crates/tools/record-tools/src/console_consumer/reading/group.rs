@@ -1,90 +1,101 @@
-//! Formats the records that a group member has polled, and seeks back to unprinted ones.
+//! Polls as a member of a group. The consumer commits its positions, so this seeks back to every
+//! record that was polled but not printed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{EndReason, ReadLoop};
+use crate::console_consumer::stop::StopReason;
+use crate::console_consumer::writer::Writer;
 use crate::to_print::PrintableRecord;
 
 impl ReadLoop<'_> {
-    /// Formats polled records. In a group, seeks back to any records that were not printed.
-    pub(super) async fn take(
+    /// Polls and formats records, and returns whether there were any.
+    pub(super) async fn poll_as_member(
         &mut self,
         session: &mut Session,
-        records: &[ConsumerRecord],
-    ) -> Result<(), EndReason> {
-        let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
-        let mut result = Ok(());
-        let mut at = 0;
+        wait: Duration,
+    ) -> Result<bool, EndReason> {
+        let records = tokio::select! {
+            biased;
+            records = self.consumer.poll(wait) => records?,
+            reason = self.stop.wait() => return Err(EndReason::Stopped(reason)),
+        };
+
+        let count_before = self.printer.count;
+        let bytes_before = self.printer.buffer.len();
+        let mut printed = Ok(());
+        let mut rest = &records[..];
         for run in records.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
-            result = self
-                .process_partition_records(session, run, &records[at..])
-                .await;
-            at += run.len();
-            if result.is_err() {
+            printed = self.print_partition(session, run, rest).await;
+            if printed.is_err() {
                 break;
             }
+            rest = &rest[run.len()..];
         }
-        self.printer.progress.add(
-            self.printer.count - count_before,
-            (self.printer.buffer.len().saturating_sub(bytes_before)) as u64,
-        );
-        result
+        self.printer.update_progress(count_before, bytes_before);
+
+        printed.map(|()| !records.is_empty())
     }
 
-    /// Formats the records of one partition. `rest` starts with them and contains all records that
-    /// [`ReadLoop::take`] has not formatted yet.
-    async fn process_partition_records(
+    /// Formats a `run` of records from one partition. `rest` starts with them, and contains all
+    /// polled records that are not formatted yet.
+    async fn print_partition(
         &mut self,
         session: &mut Session,
         run: &[ConsumerRecord],
         rest: &[ConsumerRecord],
     ) -> Result<(), EndReason> {
-        let limited = self.request.by_group || self.ends.is_some();
-        let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
-        if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {
-            self.unwritten
-                .entry(partition.clone())
-                .or_insert(run[0].offset);
-        }
-        let end = partition
-            .as_ref()
-            .and_then(|partition| self.ends.as_ref()?.get(partition).copied())
-            .unwrap_or(i64::MAX);
+        let partition = TopicPartition::new(&*run[0].topic, run[0].partition);
+        self.unwritten
+            .entry(partition.clone())
+            .or_insert(run[0].offset);
+
+        let known_end = self.ends.as_ref().and_then(|ends| ends.get(&partition));
+        let mut end_offset = known_end.copied().unwrap_or(i64::MAX);
         // A group commits one offset per partition, so stop at the first record past `--to`.
-        let too_new = self
-            .request
-            .to
-            .filter(|_| self.request.by_group)
-            .and_then(|to| run.iter().find(|record| record.timestamp >= to));
-        let end = too_new.map_or(end, |record| record.offset.min(end));
-        for (at, record) in run.iter().enumerate() {
+        if let Some(to) = self.request.to
+            && let Some(too_new) = run.iter().find(|record| record.timestamp >= to)
+        {
+            end_offset = end_offset.min(too_new.offset);
+        }
+
+        for (index, record) in run.iter().enumerate() {
             if self.printer.has_reached_limit() {
-                self.seek_back(&rest[at..]);
+                self.seek_back(&rest[index..]);
                 return Err(EndReason::Done);
             }
-            if record.offset >= end {
-                self.seek_back(&run[at..]);
+            if record.offset >= end_offset {
+                self.seek_back(&run[index..]);
                 break;
             }
+
             let record = PrintableRecord::from(record);
             loop {
-                let printed = self.printer.print_one(session, &record);
-                let is_skipped = self.compat && matches!(printed, Err(EndReason::Failed(_)));
-                if printed.inspect_err(|_| self.seek_back(&rest[at + usize::from(is_skipped)..]))? {
-                    break;
+                match self.printer.try_print(session, &record) {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    Err(end) => {
+                        let is_counted = self.request.mode.counts_unprintable_records
+                            && matches!(end, EndReason::Failed(_));
+                        self.seek_back(&rest[index + usize::from(is_counted)..]);
+                        return Err(end);
+                    }
                 }
+
                 let fetched = self.printer.fetch_schemas(&record).await;
-                fetched.inspect_err(|_| self.seek_back(&rest[at..]))?;
+                fetched.inspect_err(|_| self.seek_back(&rest[index..]))?;
             }
         }
-        if let (Some(partition), Some(last)) = (partition, run.last())
-            && last.offset >= end.saturating_sub(1)
-        {
-            // Pause the partition, since it has reached its end offset.
+
+        let has_reached_end = run
+            .last()
+            .is_some_and(|last| last.offset >= end_offset.saturating_sub(1));
+        if has_reached_end {
             let _ = self.consumer.pause(std::slice::from_ref(&partition));
             self.reached.insert(partition);
         }
@@ -93,9 +104,6 @@ impl ReadLoop<'_> {
 
     /// Seeks each partition back to the first of these records, so that the group rereads them.
     fn seek_back(&self, records: &[ConsumerRecord]) {
-        if !self.request.by_group {
-            return;
-        }
         let mut seen = BTreeSet::new();
         for record in records {
             let partition = TopicPartition::new(&*record.topic, record.partition);
@@ -103,6 +111,62 @@ impl ReadLoop<'_> {
                 // This fails for a revoked partition, whose offset is not committed anyway.
                 let _ = self.consumer.seek(&partition, record.offset);
             }
+        }
+    }
+
+    /// Waits until all formatted records are written, because the next poll may commit them.
+    pub(super) async fn write_before_commit(
+        &mut self,
+        writer: &mut Writer,
+    ) -> Result<(), EndReason> {
+        let bytes = self.printer.buffer.len();
+        self.printer.flush_to_writer(writer).await?;
+        tokio::select! {
+            drained = writer.drain() => {
+                drained.map_err(|_| EndReason::Stopped(StopReason::HangUp))?;
+            }
+            reason = self.stop.wait() => return Err(EndReason::Stopped(reason)),
+        }
+
+        self.in_pipe.add(bytes, std::mem::take(&mut self.unwritten));
+        Ok(())
+    }
+
+    /// After reading has ended, seeks back to the records that may not have reached the reader of
+    /// standard output. `is_written` says whether the last output was written.
+    pub(super) fn seek_back_to_unread(
+        &mut self,
+        session: &mut Session,
+        is_written: bool,
+        end: &EndReason,
+    ) {
+        // Ctrl-C also kills a pipe's reader, but in that case treat the records as read.
+        let is_signalled = matches!(
+            self.stop.now(),
+            StopReason::Signal(_) | StopReason::SecondSignal
+        );
+        let is_closed = !is_written || matches!(end, EndReason::Stopped(StopReason::HangUp));
+        let rereads_pipe = is_closed
+            && !is_signalled
+            && !session.terminals.stdout
+            && self.request.mode.rereads_unread_output;
+
+        let mut unread = BTreeMap::new();
+        if !is_written || rereads_pipe {
+            unread = std::mem::take(&mut self.unwritten);
+        }
+        if rereads_pipe {
+            unread.extend(self.in_pipe.take_offsets());
+            if !unread.is_empty() && !session.quiet() {
+                session.warn(
+                    "the output was closed, so the group gets the last records again; \
+                     --max-messages takes an exact number",
+                );
+            }
+        }
+
+        for (partition, offset) in &unread {
+            let _ = self.consumer.seek(partition, *offset);
         }
     }
 }

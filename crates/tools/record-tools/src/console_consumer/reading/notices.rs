@@ -1,4 +1,5 @@
-//! Notices about empty output, records deleted before being read, and uncommitted records.
+//! Notices about empty output, searches without a match, records deleted before being read, and
+//! uncommitted records.
 //!
 //! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`]
 //! plus the delay of the network.
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 use super::{EndReason, ReadLoop};
 use crate::console_consumer::assignment::StableGroup;
 use crate::console_consumer::options::StartPosition;
-use crate::console_consumer::partitions;
+use crate::console_consumer::partitions::{self, PartitionChoice};
 use crate::console_consumer::progress::record_count;
 use crate::console_consumer::transactions::Counts;
 
@@ -38,6 +39,9 @@ pub(super) struct Notices {
     subscribed: BTreeSet<TopicPartition>,
     /// Whether the group was checked since this member last had partitions.
     has_checked_idle_member: bool,
+    /// Whether the hints for a search without a match were printed while the consumer was idle.
+    pub(super) has_printed_search_hints: bool,
+    /// The numbers in the last warning about uncommitted records.
     reported: Counts,
 }
 
@@ -51,9 +55,11 @@ impl ReadLoop<'_> {
         if !self.request.wants_notices {
             return;
         }
+
         // Do not warn about uncommitted records if the user set the isolation level explicitly.
-        let is_default = !self.request.config.is_set("isolation.level") && self.latest.is_none();
-        let fetched = is_default.then(|| Arc::clone(&self.printer.transactions.fetched));
+        let tracks_transactions =
+            !self.request.config.is_set("isolation.level") && self.latest.is_none();
+        let fetched = tracks_transactions.then(|| Arc::clone(&self.printer.transactions.fetched));
         let (sender, out_of_range) = mpsc::channel();
         observe_fetches(self.consumer, move |partition, offset, data| {
             if ErrorCode::from_code(data.error_code) == ErrorCode::OffsetOutOfRange {
@@ -63,23 +69,21 @@ impl ReadLoop<'_> {
             }
         });
         self.notices.out_of_range = Some(out_of_range);
+
         if self.request.by_group && session.terminals.stderr {
             self.notices.subscribed.clone_from(partitions);
         }
+
         self.notices.is_screen_empty = session.terminals.stdout
             && session.terminals.stderr
             && !matches!(self.start, StartPosition::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
-            let committed = timeout(
-                self.lookup_timeout(),
-                self.consumer
-                    .committed(&Vec::from_iter(partitions.iter().cloned())),
-            )
-            .await;
-            self.notices.had_offsets = committed
-                .ok()
-                .and_then(Result::ok)
-                .map(|offsets| !offsets.is_empty());
+            let partitions = Vec::from_iter(partitions.iter().cloned());
+            let lookup = timeout(self.lookup_timeout(), self.consumer.committed(&partitions));
+            self.notices.had_offsets = match lookup.await {
+                Ok(Ok(committed)) => Some(!committed.is_empty()),
+                _ => None,
+            };
         }
     }
 
@@ -88,11 +92,13 @@ impl ReadLoop<'_> {
         if self.ends.is_some() {
             return;
         }
+
         self.check_idle_member(session).await;
         if self.printer.transactions.exist() && self.notices.reported.aborted == 0 {
             let aborted = self.printer.transactions.aborted();
             self.report_transactions(session, Counts { aborted, open: 0 });
         }
+
         if self.idle_since.elapsed() >= INTERVAL {
             self.explain_empty_output(session, "waiting for new records: ")
                 .await;
@@ -107,35 +113,83 @@ impl ReadLoop<'_> {
     async fn check_idle_member(&mut self, session: &mut Session) {
         if self.notices.subscribed.is_empty() || !self.consumer.assignment().is_empty() {
             self.notices.has_checked_idle_member = false;
-        } else if !self.notices.has_checked_idle_member {
-            match timeout(self.lookup_timeout(), self.assignment.stable_group()).await {
-                Ok(Ok(Some(group))) if self.notices.subscribed.is_subset(&group.of_others) => {
-                    self.report_idle_member(session, &group)
-                }
-                Ok(Ok(_)) | Err(_) => return,
-                Ok(Err(_)) => {}
-            }
-            self.notices.has_checked_idle_member = true;
+            return;
         }
+        if self.notices.has_checked_idle_member {
+            return;
+        }
+
+        match timeout(self.lookup_timeout(), self.assignment.stable_group()).await {
+            Ok(Ok(Some(group))) if self.notices.subscribed.is_subset(&group.of_others) => {
+                self.report_idle_member(session, &group)
+            }
+            // The rebalance is not complete, or the lookup has timed out, so check again later.
+            Ok(Ok(_)) | Err(_) => return,
+            Ok(Err(_)) => {}
+        }
+        self.notices.has_checked_idle_member = true;
     }
 
     pub(super) fn report_idle_member(&mut self, session: &mut Session, group: &StableGroup) {
         if !self.request.wants_notices || !group.own.is_empty() {
             return;
         }
-        let (name, members, partitions) =
-            (self.assignment.group, group.members, group.of_others.len());
+
+        let name = self.assignment.group;
+        let members = group.members;
+        let partitions = group.of_others.len();
         let s = if partitions == 1 { "" } else { "s" };
-        self.printer.progress.hide();
-        session.warn(format_args!(
+        let notice = format!(
             "group '{name}' has {members} members for {partitions} partition{s}: nothing to read \
              here until another member leaves"
-        ));
+        );
+        self.printer.warn(session, notice);
+    }
+
+    /// Returns whether an interactive search of old records is still running without any match.
+    pub(super) fn needs_search_hint(&self) -> bool {
+        let is_interactive_search = self.request.is_search
+            && self.printer.progress.is_visible()
+            && !self.request.by_group
+            && self.latest.is_none();
+
+        is_interactive_search
+            && !self.notices.has_printed_search_hints
+            && self.printer.count == 0
+            && self.ends.is_none()
+            && !self.began_at_end()
+    }
+
+    /// Reports the records that the search has skipped since the last call, and likely mistakes.
+    /// Only a search that `is_complete` can report that its key was not found.
+    pub(super) fn print_search_hints(&mut self, session: &mut Session, is_complete: bool) {
+        self.printer.progress.hide();
+        self.printer.search.conclude(session);
+
+        let began_at_end = self.began_at_end();
+        if is_complete && let Some(key) = &mut self.printer.search.key {
+            let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(_));
+            let searched = is_chosen_by_key.then(|| {
+                partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set())
+            });
+            if let Some(notice) = key.not_found(searched.as_deref(), began_at_end) {
+                session.warn(notice);
+            }
+        }
+    }
+
+    fn began_at_end(&self) -> bool {
+        let is_at_end = matches!(
+            self.start,
+            StartPosition::Configured | StartPosition::Latest
+        );
+        is_at_end && !self.request.by_group
     }
 
     /// Prints the remaining notices after the last record.
     pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &EndReason) {
         self.report_resets(session).await;
+
         let is_unassigned = self.request.by_group && self.consumer.assignment().is_empty();
         if matches!(end, EndReason::Idle)
             && is_unassigned
@@ -147,33 +201,34 @@ impl ReadLoop<'_> {
                 self.assignment.group
             ));
         }
+
         let is_complete = matches!(end, EndReason::Done | EndReason::Idle);
         if is_complete {
             self.explain_empty_output(session, "").await;
         }
+
         if self.printer.transactions.exist() {
-            let (mut counts, limit) = (
-                Counts::default(),
-                if is_complete {
-                    self.lookup_timeout()
-                } else {
-                    Duration::ZERO
-                },
-            );
-            let _ = timeout(
-                limit,
-                self.printer
-                    .transactions
-                    .count(self.consumer.cluster(), &mut counts),
-            )
-            .await;
+            let limit = if is_complete {
+                self.lookup_timeout()
+            } else {
+                Duration::ZERO
+            };
+
+            // After a timeout, `counts` still has the transactions whose outcome was known.
+            let mut counts = Counts::default();
+            let cluster = self.consumer.cluster();
+            let _ = timeout(limit, self.printer.transactions.count(cluster, &mut counts)).await;
             self.report_transactions(session, counts);
         }
     }
 
     fn report_transactions(&mut self, session: &mut Session, counts: Counts) {
+        if counts == self.notices.reported {
+            return;
+        }
+        self.notices.reported = counts;
+
         let what = match counts {
-            _ if std::mem::replace(&mut self.notices.reported, counts) == counts => return,
             Counts { aborted, open: 0 } => {
                 format!("{} from aborted transactions", record_count(aborted))
             }
@@ -185,11 +240,11 @@ impl ReadLoop<'_> {
                 record_count(aborted)
             ),
         };
-        self.printer.progress.hide();
-        session.warn(format_args!(
+        let notice = format!(
             "the output includes {what}; use --isolation-level read_committed to exclude such \
              records"
-        ));
+        );
+        self.printer.warn(session, notice);
     }
 
     /// Reports the positions that were out of range since the last call.
@@ -203,27 +258,34 @@ impl ReadLoop<'_> {
         if positions.is_empty() {
             return;
         }
-        let firsts = self
-            .log_start_offsets(&Vec::from_iter(positions.keys().cloned()))
-            .await;
-        let (mut lost, mut truncated, mut others) = (0, BTreeSet::new(), BTreeSet::new());
+
+        let partitions = Vec::from_iter(positions.keys().cloned());
+        let log_starts = self.log_start_offsets(&partitions).await;
+
+        let mut lost = 0;
+        let mut truncated = BTreeSet::new();
+        let mut others = BTreeSet::new();
         for (partition, position) in positions {
-            match firsts.get(&partition) {
-                Some(first) if *first > position => {
-                    lost += first.abs_diff(position);
+            match log_starts.get(&partition) {
+                Some(log_start) if *log_start > position => {
+                    lost += log_start.abs_diff(position);
                     truncated.insert(partition);
                 }
                 // No warning: an offset range applies to all partitions, and some may be shorter.
                 Some(_) if matches!(self.start, StartPosition::AtLeast(_)) => {}
-                _ => _ = others.insert(partition),
+                _ => {
+                    others.insert(partition);
+                }
             }
         }
+
         let next = match self.request.config.string("auto.offset.reset") {
             Some("earliest") => "continuing from the oldest remaining record",
             Some("latest") => "skipping to the end, because auto.offset.reset is latest",
             _ => "continuing according to auto.offset.reset",
         };
         self.printer.progress.hide();
+
         if lost > 0 {
             let (were, them) = if lost == 1 {
                 ("was", "it")
@@ -235,34 +297,39 @@ impl ReadLoop<'_> {
             } else {
                 "consumer"
             };
-            let (count, names) = (
-                record_count(lost),
-                partitions::format_partitions(&truncated),
-            );
+            let count = record_count(lost);
+            let names = partitions::format_partitions(&truncated);
             session.warn(format_args!(
                 "{count} {were} deleted before this {reader} read {them} ({names}); {next}"
             ));
         }
+
         if !others.is_empty() {
             session.warn(format_args!(
                 "the offset to read is out of range in {}; {next}",
                 partitions::format_partitions(&others)
             ));
         }
+
         self.notices.is_screen_empty &= lost == 0 && others.is_empty();
     }
 
+    /// Explains once why nothing was printed, as soon as all partitions were read to their end.
     async fn explain_empty_output(&mut self, session: &mut Session, prefix: &str) {
         if !self.notices.is_screen_empty || self.printer.count > 0 {
             return;
         }
-        let (assigned, mut positions) = (self.consumer.assignment(), BTreeMap::new());
-        // If the lag is known, so is the position, and querying it does not block.
+
+        let assigned = self.consumer.assignment();
+        let mut positions = BTreeMap::new();
         for partition in &assigned {
-            if self.consumer.current_lag(partition) != Some(0) && !self.reached.contains(partition)
-            {
+            let is_caught_up =
+                self.consumer.current_lag(partition) == Some(0) || self.reached.contains(partition);
+            if !is_caught_up {
                 return;
             }
+
+            // If the lag is known, so is the position, and querying it does not block.
             let Ok(Ok(position)) = timeout(Duration::ZERO, self.consumer.position(partition)).await
             else {
                 return;
@@ -272,21 +339,20 @@ impl ReadLoop<'_> {
         if positions.is_empty() {
             return;
         }
+
         self.notices.is_screen_empty = false;
+
         let config = &self.request.config;
         let group = config.string("group.id").unwrap_or_default();
         let resets_to_end =
             self.start == StartPosition::Configured && !config.is_set("auto.offset.reset");
         let reason = if self.log_start_offsets(&assigned).await == positions {
-            let committed = if config.string("isolation.level") == Some("read_committed") {
-                "committed "
-            } else {
-                ""
+            let committed = match config.string("isolation.level") {
+                Some("read_committed") => "committed ",
+                _ => "",
             };
-            format!(
-                "there are no {committed}records in {}",
-                partitions::format_partitions(&positions.into_keys().collect())
-            )
+            let names = partitions::format_partitions(&positions.into_keys().collect());
+            format!("there are no {committed}records in {names}")
         } else if self.notices.had_offsets == Some(true) {
             format!(
                 "group '{group}' has no records after its committed offsets; to read from the \
@@ -302,8 +368,8 @@ impl ReadLoop<'_> {
         } else {
             "there are no records after the start position".to_owned()
         };
-        self.printer.progress.hide();
-        session.warn(format_args!("{prefix}{reason}"));
+
+        self.printer.warn(session, format_args!("{prefix}{reason}"));
     }
 
     /// Fetches log start offsets, omitting partitions whose lookup times out.
@@ -311,11 +377,10 @@ impl ReadLoop<'_> {
         &self,
         partitions: &[TopicPartition],
     ) -> BTreeMap<TopicPartition, i64> {
-        let found = timeout(
-            self.lookup_timeout(),
-            partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest),
-        )
-        .await;
-        found.ok().and_then(Result::ok).unwrap_or_default().known
+        let lookup = partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest);
+        match timeout(self.lookup_timeout(), lookup).await {
+            Ok(Ok(offsets)) => offsets.known,
+            _ => BTreeMap::new(),
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! Finds the partitions to read, and where reading starts and ends in each.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
@@ -15,10 +14,8 @@ use tokio::time::Instant;
 use super::{EndReason, ReadLoop, leaderless_error, now_ms};
 use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions::{self, FoundPartitions, PartitionChoice, Source};
-use crate::console_consumer::tail::{self, OffsetBounds, TailFilter};
-
-/// The poll interval while waiting for a topic in Kafka compatibility mode.
-const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
+use crate::console_consumer::tail::{self, OffsetBounds};
+use crate::console_consumer::waiting::TOPIC_POLL_INTERVAL;
 
 impl ReadLoop<'_> {
     /// Finds the partitions and their ends, then subscribes to the topic or assigns the partitions.
@@ -27,62 +24,62 @@ impl ReadLoop<'_> {
         session: &mut Session,
         known: Option<FoundPartitions>,
     ) -> Result<(), EndReason> {
+        let by_group = self.request.by_group;
         let has_fixed_end = self.request.has_fixed_end();
-        // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !has_fixed_end {
+        let found = if self.request.joins_before_topic_exists() && !has_fixed_end {
             FoundPartitions::default()
         } else {
-            self.find(session, known).await?
+            self.wait_for_partitions(session, known).await?
         };
-        if found.has_others
-            && matches!(self.request.partitions, PartitionChoice::OfKey(_))
-            && !session.quiet()
-        {
+
+        let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(_));
+        if found.has_others && is_chosen_by_key && !session.quiet() {
             session.warn(format_args!(
                 "reading only {}; add --all-partitions if partitions were added, or another \
                  partitioner has placed this key",
                 partitions::format_partitions(&found.all)
             ));
         }
+
         // A member that keeps running may never need most of the leaders.
-        if has_fixed_end || !self.request.by_group {
+        if has_fixed_end || !by_group {
             self.open_fetch_connections(&found.all);
         }
         self.init_notices(session, &found.all).await;
-        if let (StartPosition::Tail(count), false) = (self.start, self.request.by_group) {
-            return self.print_tail(session, &found, count).await;
-        }
 
-        // Assign first, so that the consumer looks up its positions during the lookup of the ends.
-        if !self.request.by_group {
-            self.assign(session, found.all.iter().cloned().collect())
-                .await?;
-        }
-        if has_fixed_end && self.request.by_group {
-            // This only caches the coordinator. The join reports any error.
-            let coordinator = self
-                .consumer
-                .cluster()
-                .coordinator(CoordinatorKind::Group, self.assignment.group);
-            let (resolved, _) = tokio::join!(self.resolve_end_offsets(&found.all), coordinator);
-            resolved?;
-        } else if has_fixed_end {
-            self.resolve_end_offsets(&found.all).await?;
-        } else if self.request.is_search
-            && self.printer.progress.is_visible()
-            && !self.request.by_group
-        {
-            let ends =
-                partitions::list_offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
-            self.expect(&ends.known).await?;
-        }
-        if self.request.by_group {
+        if by_group {
+            if has_fixed_end {
+                // This only caches the coordinator. The join reports any error.
+                let cluster = self.consumer.cluster();
+                let coordinator =
+                    cluster.coordinator(CoordinatorKind::Group, self.assignment.group);
+                let (resolved, _) = tokio::join!(self.resolve_end_offsets(&found.all), coordinator);
+                resolved?;
+            }
+
             match &self.request.source {
                 Source::Topics(topics) => {
                     self.consumer.subscribe(topics.iter().map(String::as_str))?
                 }
                 Source::Include(pattern) => self.consumer.subscribe_pattern(pattern)?,
             }
+            return Ok(());
+        }
+
+        if let StartPosition::Tail(count) = self.start {
+            return self.print_tail(session, &found, count).await;
+        }
+
+        // Assign first, so that the consumer looks up its positions during the lookup of the ends.
+        self.assign(session, found.all.iter().cloned().collect())
+            .await?;
+
+        if has_fixed_end {
+            self.resolve_end_offsets(&found.all).await?;
+        } else if self.request.is_search && self.printer.progress.is_visible() {
+            let ends =
+                partitions::list_offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
+            self.add_to_progress_total(&ends.known).await?;
         }
         Ok(())
     }
@@ -90,12 +87,13 @@ impl ReadLoop<'_> {
     /// Connects to the leaders in the background, so that the first fetch waits for no handshake.
     fn open_fetch_connections(&self, partitions: &BTreeSet<TopicPartition>) {
         let metadata = self.consumer.cluster().metadata();
-        for leader in partitions
+        let leaders = partitions
             .iter()
             .filter_map(|partition| metadata.leader(partition))
             .map(|(leader, _)| leader)
-            .collect_set()
-        {
+            .collect_set();
+
+        for leader in leaders {
             let cluster = self.consumer.cluster().clone();
             // After a failure, the fetch connects again and reports the error.
             tokio::spawn(async move { drop(cluster.connection(leader, Use::Fetch).await) });
@@ -109,6 +107,7 @@ impl ReadLoop<'_> {
         all: Vec<TopicPartition>,
     ) -> Result<(), EndReason> {
         self.consumer.assign(all.iter().cloned());
+
         // The consumer resolves each partition's offset as soon as it has a leader.
         match self.start {
             // A seek would repeat the lookup that the consumer may have started already.
@@ -123,23 +122,26 @@ impl ReadLoop<'_> {
                 .try_for_each(|partition| self.consumer.seek(partition, offset))?,
             StartPosition::AtLeast(offset) => {
                 // Seeking to a deleted offset would reset the consumer to the end.
-                let firsts = partitions::list_offsets(self.consumer, &all, OffsetSpec::Earliest)
-                    .await?
-                    .known;
-                let shortened = firsts
+                let log_starts =
+                    partitions::list_offsets(self.consumer, &all, OffsetSpec::Earliest)
+                        .await?
+                        .known;
+
+                let truncated = log_starts
                     .iter()
-                    .filter(|(_, first)| **first > offset)
+                    .filter(|(_, log_start)| **log_start > offset)
                     .map(|(partition, _)| partition.clone())
                     .collect_set();
-                if !shortened.is_empty() {
+                if !truncated.is_empty() {
                     session.warn(format_args!(
                         "offset {offset} is deleted in {}; starting at the oldest remaining record",
-                        partitions::format_partitions(&shortened)
+                        partitions::format_partitions(&truncated)
                     ));
                 }
+
                 for partition in &all {
-                    match firsts.get(partition) {
-                        Some(first) => self.consumer.seek(partition, offset.max(*first))?,
+                    match log_starts.get(partition) {
+                        Some(log_start) => self.consumer.seek(partition, offset.max(*log_start))?,
                         None => self
                             .consumer
                             .seek_to_beginning(std::slice::from_ref(partition))?,
@@ -151,74 +153,66 @@ impl ReadLoop<'_> {
         Ok(())
     }
 
-    /// Finds the partitions to read, and reports the reason if there are none.
-    async fn find(
-        &mut self,
+    /// Returns the partitions to read. Waits for named topics, but not for a pattern to match.
+    async fn wait_for_partitions(
+        &self,
         session: &mut Session,
         mut known: Option<FoundPartitions>,
     ) -> Result<FoundPartitions, EndReason> {
         let waiting_since = Instant::now();
         loop {
-            let found = if known.is_some() {
-                known.take()
-            } else {
-                self.finder.find(self.consumer).await?
+            let found = match known.take() {
+                Some(known) => Some(known),
+                None => self.finder.find(self.consumer).await?,
             };
-            match (&self.request.source, found) {
-                (
-                    _,
-                    Some(FoundPartitions {
-                        absent: Some(TopicPartition { topic, partition }),
-                        ..
-                    }),
-                ) if !self.compat => {
-                    let failure =
-                        Failure::new(format!("topic '{topic}' has no partition {partition}"));
-                    return Err(EndReason::Failed(
-                        failure.advise("partitions are numbered from 0").into(),
-                    ));
-                }
-                (_, Some(found)) if !found.all.is_empty() => {
-                    if !found.leaderless.is_empty() {
-                        let names = partitions::format_partitions(&found.leaderless);
-                        let (have, it, they) = match found.leaderless.len() {
-                            1 => ("has", "its", "it is"),
-                            _ => ("have", "their", "they are"),
-                        };
-                        session.warn(format_args!(
-                            "{names} {have} no leader (is {it} broker down?); {they} read as soon \
-                             as there is one"
-                        ));
-                    }
-                    return Ok(found);
-                }
-                (Source::Include(_), _) if self.compat => return Ok(FoundPartitions::default()),
-                (Source::Include(pattern), _) if self.request.exit_at_end => {
-                    return Err(EndReason::Failed(
-                        Failure::new(format!("no topic matches '{pattern}'")).into(),
-                    ));
-                }
-                (Source::Include(pattern), _) => {
-                    session.warn(format_args!(
-                        "no topic matches '{pattern}' yet, waiting for one"
-                    ));
-                    return Ok(FoundPartitions::default());
-                }
-                (Source::Topics(_), None) if !self.compat => {
-                    return Err(EndReason::Failed(
-                        self.finder.missing_topic_error(self.consumer).await,
-                    ));
-                }
-                (Source::Topics(_), _) => {}
+            if self.request.mode.reports_missing_topics {
+                self.report_missing(session, found.as_ref()).await?;
             }
-            if self
-                .request
-                .timeout
-                .is_some_and(|timeout| waiting_since.elapsed() >= timeout)
-            {
+
+            if let Some(found) = found.filter(|found| !found.all.is_empty()) {
+                warn_of_leaderless(session, &found.leaderless);
+                return Ok(found);
+            }
+            if matches!(self.request.source, Source::Include(_)) {
+                return Ok(FoundPartitions::default());
+            }
+
+            let timeout = self.request.timeout;
+            if timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {
                 return Err(EndReason::Idle);
             }
             tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Fails if a requested topic or partition does not exist. If no topic matches the pattern,
+    /// only warns, unless the tool is to exit at the end.
+    async fn report_missing(
+        &self,
+        session: &mut Session,
+        found: Option<&FoundPartitions>,
+    ) -> Result<(), EndReason> {
+        let absent = found.and_then(|found| found.absent.as_ref());
+        if let Some(TopicPartition { topic, partition }) = absent {
+            let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
+            return Err(failure.advise("partitions are numbered from 0").into());
+        }
+
+        let has_partitions = found.is_some_and(|found| !found.all.is_empty());
+        match &self.request.source {
+            Source::Include(pattern) if !has_partitions => {
+                if self.request.exit_at_end {
+                    return Err(Failure::new(format!("no topic matches '{pattern}'")).into());
+                }
+                session.warn(format_args!(
+                    "no topic matches '{pattern}' yet, waiting for one"
+                ));
+                Ok(())
+            }
+            Source::Topics(_) if found.is_none() => {
+                Err(self.finder.missing_topic_error(self.consumer).await.into())
+            }
+            _ => Ok(()),
         }
     }
 
@@ -227,24 +221,29 @@ impl ReadLoop<'_> {
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<(), EndReason> {
-        self.asked = Instant::now();
+        self.ends_requested_at = Instant::now();
         let found =
             partitions::fetch_end_offsets(self.consumer, partitions, self.request.end_offset)
                 .await?;
+
         if self.printer.progress.is_visible() {
             let likely_ends =
                 partitions::offsets_known_before_time(self.consumer, &found.known, self.request.to)
                     .await?;
-            self.expect(&likely_ends).await?;
+            self.add_to_progress_total(&likely_ends).await?;
         }
+
         self.unknown_ends = found.unknown;
         self.ends.get_or_insert_default().extend(found.known);
         Ok(())
     }
 
     /// Adds the number of offsets left before `ends` to the progress total.
-    async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), EndReason> {
-        let (place, least) = match self.start {
+    async fn add_to_progress_total(
+        &mut self,
+        ends: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), EndReason> {
+        let (start_spec, min_offset) = match self.start {
             StartPosition::Earliest => (OffsetSpec::Earliest, 0),
             StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => {
                 (OffsetSpec::Earliest, offset)
@@ -254,18 +253,17 @@ impl ReadLoop<'_> {
                 return Ok(());
             }
         };
-        let starts = partitions::list_offsets(self.consumer, ends.keys(), place)
+
+        let starts = partitions::list_offsets(self.consumer, ends.keys(), start_spec)
             .await?
             .known;
-        let length = |(partition, end): (&TopicPartition, &i64)| {
-            starts
-                .get(partition)
-                .filter(|start| **start >= 0)
-                .map_or(0, |start| (end - least.max(*start)).max(0).unsigned_abs())
+
+        let offsets_left = |(partition, end): (&TopicPartition, &i64)| match starts.get(partition) {
+            Some(&start) if start >= 0 => (end - min_offset.max(start)).max(0).unsigned_abs(),
+            _ => 0,
         };
-        self.printer
-            .progress
-            .add_to_total(ends.iter().map(length).sum());
+        let total = ends.iter().map(offsets_left).sum();
+        self.printer.progress.add_to_total(total);
         Ok(())
     }
 
@@ -282,45 +280,39 @@ impl ReadLoop<'_> {
         if let Some(to) = self.request.to.filter(|to| *to <= now_ms()) {
             tail::clamp_ends_to_time(self.consumer, &mut ends.known, to).await?;
         }
+
         let beginnings =
             partitions::list_offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest)
                 .await?;
-        let extent = |(partition, beginning): (TopicPartition, i64)| {
+        let with_end = |(partition, beginning): (TopicPartition, i64)| {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
             (partition, OffsetBounds { beginning, end })
         };
-        let extents = beginnings.known.into_iter().map(extent).collect_map();
+        let bounds = beginnings.known.into_iter().map(with_end).collect_map();
+
         let count = usize::try_from(count).unwrap_or_default();
-        let (decoding, search, progress) = (
-            self.printer.decoding.as_deref_mut(),
-            &mut self.printer.search,
-            &mut self.printer.progress,
-        );
-        let sieve = TailFilter {
-            filter: &self.request.filter,
-            decoding,
-            search,
-            progress,
-            skips_errors: self.request.skip_errors,
-        };
-        let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
+        let filter = self.printer.tail_filter();
+        let last = tail::last_records(self.consumer, &bounds, count, filter).await?;
+
         // Report and reset the counters now, since printing filters these records again.
         self.print_search_hints(session, false);
         let printed = self.printer.print_all(session, &last).await;
         self.printer.search.restart();
         printed?;
+
         let missing: BTreeSet<TopicPartition> = all
             .iter()
-            .filter(|partition| !extents.contains_key(partition))
+            .filter(|partition| !bounds.contains_key(partition))
             .cloned()
             .collect_set();
         if self.request.has_fixed_end() {
             return Err(if missing.is_empty() {
                 EndReason::Done
             } else {
-                EndReason::Failed(leaderless_error(&missing))
+                leaderless_error(&missing).into()
             });
         }
+
         // There was already a warning about leaderless partitions.
         if !missing.is_subset(&found.leaderless) {
             session.warn(format_args!(
@@ -328,13 +320,28 @@ impl ReadLoop<'_> {
                 partitions::format_partitions(&missing)
             ));
         }
+
         self.consumer.assign(all.iter().cloned());
-        extents
-            .iter()
-            .try_for_each(|(partition, extent)| self.consumer.seek(partition, extent.end))?;
-        missing
-            .into_iter()
-            .try_for_each(|partition| self.consumer.seek_to_end(&[partition]))?;
+        for (partition, OffsetBounds { end, .. }) in &bounds {
+            self.consumer.seek(partition, *end)?;
+        }
+        for partition in missing {
+            self.consumer.seek_to_end(&[partition])?;
+        }
         Ok(())
     }
+}
+
+fn warn_of_leaderless(session: &mut Session, leaderless: &BTreeSet<TopicPartition>) {
+    let (have, their, they_are) = match leaderless.len() {
+        0 => return,
+        1 => ("has", "its", "it is"),
+        _ => ("have", "their", "they are"),
+    };
+
+    let names = partitions::format_partitions(leaderless);
+    session.warn(format_args!(
+        "{names} {have} no leader (is {their} broker down?); {they_are} read as soon as there is \
+         one"
+    ));
 }

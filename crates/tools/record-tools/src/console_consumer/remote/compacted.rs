@@ -10,7 +10,7 @@ use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_wire::protocol::batch::Batches;
 
 use super::cursor::Batch;
-use super::{ConsumerArgs, EndReason, PrintableRecord, Printer, StartPosition, TailFilter, Writer};
+use super::{ConsumerArgs, EndReason, PrintableRecord, Printer, StartPosition, Writer};
 
 /// Prints the requested records. With `--tail`, returns them instead.
 pub(super) async fn read(
@@ -26,23 +26,21 @@ pub(super) async fn read(
         StartPosition::Time(time) => (0, time),
         _ => (0, i64::MIN),
     };
-    let (wanted, mut last) = (
-        start.max(backup.log_start_offset)..request.end_offset.unwrap_or(i64::MAX),
-        VecDeque::new(),
-    );
+    let wanted = start.max(backup.log_start_offset)..request.end_offset.unwrap_or(i64::MAX);
+
+    let mut last = VecDeque::new();
     'parts: for number in 0.. {
-        let Some(part) = backup
-            .read_part(store, number)
-            .await
-            .map_err(anyhow::Error::from)?
-        else {
+        let part = backup.read_part(store, number).await;
+        let Some(part) = part.map_err(anyhow::Error::from)? else {
             break;
         };
+
         for view in Batches::new(&part) {
             let view = view.map_err(anyhow::Error::from)?;
             if view.header().is_control() {
                 continue;
             }
+
             let batch = Batch {
                 topic: &backup.topic,
                 partition: backup.partition,
@@ -55,25 +53,16 @@ pub(super) async fn read(
                     continue;
                 }
                 from_ms = i64::MIN;
+
                 if printer.has_reached_limit()
                     || request.to.is_some_and(|to| record.timestamp >= to)
                 {
                     break 'parts;
                 }
+
                 if let StartPosition::Tail(count) = request.start {
-                    let (decoding, search, progress) = (
-                        printer.decoding.as_deref_mut(),
-                        &mut printer.search,
-                        &mut printer.progress,
-                    );
-                    let mut sieve = TailFilter {
-                        filter: &request.filter,
-                        decoding,
-                        search,
-                        progress,
-                        skips_errors: request.skip_errors,
-                    };
-                    if sieve.passes(&PrintableRecord::from(&record)).await? {
+                    let mut filter = printer.tail_filter();
+                    if filter.passes(&PrintableRecord::from(&record)).await? {
                         last.push_back(record);
                     }
                     last.drain(..last.len().saturating_sub(count as usize));
@@ -82,18 +71,18 @@ pub(super) async fn read(
                         .print_all(session, std::slice::from_ref(&record))
                         .await?;
                 }
-                if printer.is_due() {
+                if printer.should_flush() {
                     printer.flush_to_writer(writer).await?;
                 }
             }
         }
     }
+
     printer.flush_to_writer(writer).await?;
     printer.progress.hide();
-    if let Some(missing) = backup
-        .warnings
-        .first()
-        .filter(|_| backup.has_missing_objects)
+
+    if backup.has_missing_objects
+        && let Some(missing) = backup.warnings.first()
     {
         session.warn(missing);
     } else if !session.quiet() {
