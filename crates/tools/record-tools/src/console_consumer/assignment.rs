@@ -44,11 +44,10 @@ impl<'a> AssignmentWatcher<'a> {
         let has_assignment = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&has_assignment);
         consumer.set_rebalance_listener(Box::new(move |event| {
-            flag.store(
-                matches!(event, RebalanceEvent::Assigned(_)),
-                Ordering::SeqCst,
-            )
+            let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
+            flag.store(is_assigned, Ordering::SeqCst);
         }));
+
         AssignmentWatcher {
             consumer,
             group,
@@ -75,6 +74,7 @@ impl<'a> AssignmentWatcher<'a> {
         let Some((member_id, generation)) = self.consumer.group_member().filter(|_| is_due) else {
             return Ok(None);
         };
+
         let admin = Admin::new(self.consumer.cluster().clone());
         let described = admin
             .describe_consumer_groups(&[self.group.to_owned()])
@@ -95,6 +95,7 @@ impl<'a> AssignmentWatcher<'a> {
         else {
             return Ok(None);
         };
+
         let members = group.members.len();
         let own = group.members.swap_remove(index).assignment;
         let of_others = group

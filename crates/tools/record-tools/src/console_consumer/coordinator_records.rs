@@ -45,20 +45,26 @@ impl Kind {
                 "Could not read record at offset {offset} due to: {reason}"
             ))
         };
+
         let (number, key) = split_i16_prefix(key)
             .ok_or_else(|| unreadable("the record key has no type prefix".to_owned()))?;
         let Some(record_type) = self.record_type(number) else {
             return Ok(());
         };
-        let key = json!({"type": number, "data": (record_type.key)(key).map_err(|error| unreadable(error.to_string()))?});
+        let data = (record_type.key)(key).map_err(|error| unreadable(error.to_string()))?;
+        let key = json!({"type": number, "data": data});
+
         let value = match value {
             None => Value::Null,
             Some(value) => {
                 let (version, value) = split_i16_prefix(value)
                     .ok_or_else(|| unreadable("the value has no version".to_owned()))?;
-                json!({"version": version, "data": (record_type.value)(value, version).map_err(|error| unreadable(error.to_string()))?})
+                let data = (record_type.value)(value, version)
+                    .map_err(|error| unreadable(error.to_string()))?;
+                json!({"version": version, "data": data})
             }
         };
+
         let record = json!({"key": key, "value": value});
         serde_json::to_writer(&mut *out, &record).map_err(|error| unreadable(error.to_string()))?;
         out.extend_from_slice(line_end);

@@ -73,6 +73,12 @@ fn pattern(option: &str, expression: &str) -> Result<Pattern, Usage> {
     })
 }
 
+fn is_found_in(pattern: &Pattern, text: &[u8]) -> Result<bool, FormatError> {
+    pattern
+        .is_match_in(text)
+        .map_err(|error| FormatError::new(error.to_string()))
+}
+
 impl Condition {
     fn parse(option: &str, text: &str) -> Result<Condition, Usage> {
         let (is_negated, expression) = strip_negation(text);
@@ -84,8 +90,11 @@ impl Condition {
 
     /// Evaluates the condition. A regex never matches null.
     fn is_satisfied_by(&self, text: Option<&[u8]>) -> Result<bool, FormatError> {
-        let is_match = text.map_or(Ok(false), |text| self.pattern.is_match_in(text));
-        Ok(is_match.map_err(|error| FormatError::new(error.to_string()))? != self.is_negated)
+        let is_match = match text {
+            Some(text) => is_found_in(&self.pattern, text)?,
+            None => false,
+        };
+        Ok(is_match != self.is_negated)
     }
 }
 
@@ -104,6 +113,7 @@ impl HeaderCondition {
         let (name, value) = rest
             .split_once(':')
             .map_or((rest, None), |(name, value)| (name, Some(value)));
+
         if name.is_empty() {
             return Err(Usage(format!(
                 "--filter-header takes NAME or NAME:REGEX, not '{text}'"
@@ -116,6 +126,7 @@ impl HeaderCondition {
                  is '{name}:'"
             )));
         }
+
         let value = value
             .map(|expression| pattern("filter-header", expression))
             .transpose()?;
@@ -151,6 +162,7 @@ impl Filter {
                 .map(|text| Condition::parse(option, text))
                 .collect::<Result<_, _>>()
         };
+
         let [key_deserializer, value_deserializer, headers_deserializer] = deserializers;
         Ok(Filter {
             keys: conditions("filter-key")?,
@@ -178,24 +190,20 @@ impl Filter {
 
     fn headers_pass(&self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
         for condition in &self.headers {
-            let mut is_there = false;
-            for header in record
-                .headers
-                .iter()
-                .filter(|header| header.key == condition.name.as_bytes())
-            {
-                is_there |= match (&condition.value, &header.value) {
+            let name = condition.name.as_bytes();
+            let mut has_match = false;
+            for header in record.headers.iter().filter(|header| header.key == name) {
+                has_match |= match (&condition.value, &header.value) {
                     (None, _) => true,
                     (Some(_), None) => false,
                     (Some(pattern), Some(value)) => {
                         let text = deserialize_text(self.headers_deserializer, value)?;
-                        pattern
-                            .is_match_in(&text)
-                            .map_err(|error| FormatError::new(error.to_string()))?
+                        is_found_in(pattern, &text)?
                     }
                 };
             }
-            if is_there == condition.is_negated {
+
+            if has_match == condition.is_negated {
                 return Ok(false);
             }
         }
@@ -210,6 +218,7 @@ fn deserialize_text(
     let Some(deserializer) = deserializer else {
         return Ok(bytes.into());
     };
+
     let mut text = Vec::new();
     deserializer.write(bytes, &mut text)?;
     Ok(text.into())
@@ -223,6 +232,7 @@ fn matches_all(
     if conditions.is_empty() {
         return Ok(true);
     }
+
     let text = bytes
         .map(|bytes| deserialize_text(deserializer, bytes))
         .transpose()?;

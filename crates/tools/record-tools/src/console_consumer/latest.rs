@@ -31,6 +31,7 @@ pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<u
              use a group",
         ));
     }
+
     let megabytes = options.parsed("latest-memory")?.unwrap_or(DEFAULT_LIMIT_MB);
     Ok(options
         .has("latest")
@@ -64,16 +65,19 @@ impl LatestPerKey {
         if self.only_key.is_some() && self.only_key.as_deref() != record.key {
             return Ok(());
         }
+
         let record = Box::new(record.to_record());
         let Some(key) = record.key.clone() else {
             self.without_key += 1;
             return Ok(());
         };
+
         let keys = self.partitions.entry(partition.clone()).or_default();
         // Remove first, because `insert` would keep the old key's allocation alive.
-        self.size_bytes =
-            self.size_bytes + size(&record) - keys.remove(&key).map_or(0, |old| size(&old));
+        let replaced_size = keys.remove(&key).map_or(0, |old| size(&old));
+        self.size_bytes = self.size_bytes + size(&record) - replaced_size;
         keys.insert(key, record);
+
         if self.size_bytes > self.limit_bytes {
             let failure = Failure::new(format!(
                 "--latest needs more than {} MB of memory",
@@ -96,12 +100,15 @@ impl LatestPerKey {
             .into_values()
             .flat_map(HashMap::into_values)
             .collect();
+
+        // If a key is in several partitions of a topic, keep its newest record.
         let newest_first = |record: &ConsumerRecord| Reverse((record.timestamp, record.partition));
         records.sort_unstable_by(|a, b| {
             (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b)))
         });
         let count = records.len();
         records.dedup_by(|a, b| a.key == b.key && a.topic == b.topic);
+
         if records.len() < count && !session.quiet() {
             session.warn(
                 "some keys are in several partitions; the record with the newest timestamp counts",
@@ -113,6 +120,7 @@ impl LatestPerKey {
                 record_count(self.without_key)
             ));
         }
+
         records.retain(|record| record.value.is_some());
         records.sort_unstable_by(|a, b| {
             (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset))

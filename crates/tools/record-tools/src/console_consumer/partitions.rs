@@ -11,7 +11,7 @@ use ottla_client::consumer::Consumer;
 use ottla_client::internal::with_latency_allowance;
 use ottla_client::producer::partition_for_key;
 use ottla_client::{ApiError, ClientError};
-use ottla_wire::common::pattern::{Pattern, PatternError};
+use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::internal::Collect;
@@ -94,25 +94,12 @@ impl PartitionFinder {
         let (topics, pattern) = match source {
             Source::Topics(topics) => {
                 for topic in topics {
-                    topic_name::validate(topic).map_err(|reason| {
-                        match topic.split([',', ' ', '|']).collect::<Vec<_>>() {
-                            topics
-                                if topics.len() > 1
-                                    && topics
-                                        .iter()
-                                        .all(|topic| topic_name::validate(topic).is_ok()) =>
-                            {
-                                Failure::new(format!("'{topic}' is not a valid topic name"))
-                                    .advise(format!("for several write {}", topics.join(",")))
-                            }
-                            _ => Failure::new(reason).with_code(ErrorCode::InvalidTopicException),
-                        }
-                    })?;
+                    check_topic_name(topic)?;
                 }
                 (topics.clone(), None)
             }
             Source::Include(pattern) => {
-                let invalid = |error: PatternError| {
+                let compiled = Pattern::whole(pattern).map_err(|error| {
                     let advice = if pattern == "*" {
                         "for all topics write '.*'".to_owned()
                     } else {
@@ -120,10 +107,11 @@ impl PartitionFinder {
                     };
                     Failure::new(format!("'{pattern}' is not a valid regular expression"))
                         .advise(advice)
-                };
-                (Vec::new(), Some(Pattern::whole(pattern).map_err(invalid)?))
+                })?;
+                (Vec::new(), Some(compiled))
             }
         };
+
         Ok(PartitionFinder {
             topics,
             pattern,
@@ -162,14 +150,13 @@ impl PartitionFinder {
             Topics::Named(&self.topics)
         };
         let response = consumer.cluster().refresh(asked, self.auto_create).await?;
+
         let mut found = FoundPartitions::default();
         for topic in response.topics {
             let Some(name) = topic.name else { continue };
             match &self.pattern {
-                Some(pattern) => {
-                    if !pattern.is_match(&name).unwrap_or(false)
-                        || (self.exclude_internal && topic.is_internal)
-                    {
+                Some(_) => {
+                    if !self.matches(&name) || (self.exclude_internal && topic.is_internal) {
                         continue;
                     }
                 }
@@ -184,17 +171,21 @@ impl PartitionFinder {
                     _ => ApiError::check(topic.error_code, None)?,
                 },
             }
+
             let count = topic.partitions.len();
-            found.absent = found.absent.or(self
-                .choice
-                .find_out_of_range(count)
-                .map(|number| TopicPartition::new(name.clone(), number)));
+            if found.absent.is_none()
+                && let Some(number) = self.choice.find_out_of_range(count)
+            {
+                found.absent = Some(TopicPartition::new(name.clone(), number));
+            }
+
             for partition in topic.partitions {
                 let number = partition.partition_index;
                 if !self.choice.includes_partition(number, count) {
                     found.has_others = true;
                     continue;
                 }
+
                 let topic_partition = TopicPartition::new(name.clone(), number);
                 if partition.leader_id < 0 {
                     found.leaderless.insert(topic_partition.clone());
@@ -214,10 +205,9 @@ impl PartitionFinder {
             .find(|topic| !known.contains(*topic))
             .or(self.topics.first())
             .map_or("", String::as_str);
-        (
-            topic,
-            suggest::closest(topic, known.iter().map(String::as_str)).map(str::to_owned),
-        )
+
+        let near = suggest::closest(topic, known.iter().map(String::as_str));
+        (topic, near.map(str::to_owned))
     }
 
     pub(super) async fn missing_topic_error(&self, consumer: &Consumer) -> anyhow::Error {
@@ -229,6 +219,20 @@ impl PartitionFinder {
             None => failure.into(),
         }
     }
+}
+
+fn check_topic_name(topic: &str) -> Result<(), Failure> {
+    let Err(reason) = topic_name::validate(topic) else {
+        return Ok(());
+    };
+
+    // The user may have listed several topics with the wrong separator.
+    let parts: Vec<&str> = topic.split([',', ' ', '|']).collect();
+    if parts.len() > 1 && parts.iter().all(|part| topic_name::validate(part).is_ok()) {
+        let failure = Failure::new(format!("'{topic}' is not a valid topic name"));
+        return Err(failure.advise(format!("for several write {}", parts.join(","))));
+    }
+    Err(Failure::new(reason).with_code(ErrorCode::InvalidTopicException))
 }
 
 /// The offsets by partition, plus the partitions whose lookup failed.
@@ -243,7 +247,7 @@ pub(super) struct Offsets {
 pub(super) async fn list_offsets<'a>(
     consumer: &Consumer,
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
-    place: OffsetSpec,
+    spec: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
     let deadline = Instant::now() + consumer.cluster().call_timeout();
     let limit = with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT);
@@ -251,12 +255,14 @@ pub(super) async fn list_offsets<'a>(
         known: BTreeMap::new(),
         unknown: partitions.into_iter().cloned().collect_set(),
     };
+
     loop {
         let specs = offsets
             .unknown
             .iter()
-            .map(|partition| (partition.clone(), place))
+            .map(|partition| (partition.clone(), spec))
             .collect_map();
+
         let mut timed_out = None;
         for (partition, listed) in consumer.available_offsets(&specs, limit).await {
             match listed {
@@ -270,11 +276,14 @@ pub(super) async fn list_offsets<'a>(
             }
         }
 
-        match timed_out {
-            Some(partition)
-                if Instant::now() < deadline
-                    && has_responsive_leader(consumer, &partition).await => {}
-            _ => return Ok(offsets),
+        let should_retry = match timed_out {
+            Some(partition) if Instant::now() < deadline => {
+                has_responsive_leader(consumer, &partition).await
+            }
+            _ => false,
+        };
+        if !should_retry {
+            return Ok(offsets);
         }
     }
 }
@@ -283,20 +292,15 @@ async fn has_responsive_leader(consumer: &Consumer, partition: &TopicPartition) 
     let cluster = consumer.cluster();
     let probe = async {
         let (leader, _) = cluster.leader(partition).await?;
-        cluster
-            .send_to(
-                leader,
-                &MetadataRequest {
-                    topics: Some(Vec::new()),
-                    ..Default::default()
-                },
-            )
-            .await
+        let request = MetadataRequest {
+            topics: Some(Vec::new()),
+            ..Default::default()
+        };
+        cluster.send_to(leader, &request).await
     };
-    matches!(
-        timeout(with_latency_allowance(cluster, PROBE_TIMEOUT), probe).await,
-        Ok(Ok(_))
-    )
+
+    let limit = with_latency_allowance(cluster, PROBE_TIMEOUT);
+    matches!(timeout(limit, probe).await, Ok(Ok(_)))
 }
 
 /// Fetches the end offsets, capped at `limit`.
@@ -306,9 +310,9 @@ pub(super) async fn fetch_end_offsets(
     limit: Option<i64>,
 ) -> Result<Offsets, ClientError> {
     let mut ends = list_offsets(consumer, partitions, OffsetSpec::Latest).await?;
-    ends.known
-        .values_mut()
-        .for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
+    for end in ends.known.values_mut() {
+        *end = limit.unwrap_or(i64::MAX).min(*end);
+    }
     Ok(ends)
 }
 
@@ -323,9 +327,11 @@ pub(super) async fn offsets_known_before_time(
     let Some(to) = to else {
         return Ok(ends.clone());
     };
+
     let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to))
         .await?
         .known;
+
     // ListOffsets returns -1 if no record is at or after the timestamp.
     let bound = |offset: i64, end: i64| if offset < 0 { end } else { end.min(offset) };
     Ok(ends
@@ -344,6 +350,7 @@ pub(super) fn format_partitions(partitions: &BTreeSet<TopicPartition>) -> String
         .take(MAX_NAMES_SHOWN)
         .map(ToString::to_string)
         .collect();
+
     match partitions.len().saturating_sub(MAX_NAMES_SHOWN) {
         0 => ottla_cli::args::join_names(names, "and"),
         1 => format!("{} and 1 other", names.join(", ")),

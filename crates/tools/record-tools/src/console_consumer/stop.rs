@@ -26,37 +26,37 @@ pub(crate) enum StopReason {
 
 #[derive(Clone, Debug)]
 pub(crate) struct StopSignal {
-    ending: watch::Receiver<StopReason>,
+    reason: watch::Receiver<StopReason>,
 }
 
 impl StopSignal {
     /// Starts listening for stop conditions. Must be called inside a tokio runtime.
     pub(crate) fn listen() -> anyhow::Result<StopSignal> {
-        let (sender, ending) = watch::channel(StopReason::No);
+        let (sender, reason) = watch::channel(StopReason::No);
         listen_for_signals(sender.clone())?;
         watch_output(sender);
-        Ok(StopSignal { ending })
+        Ok(StopSignal { reason })
     }
 
     pub(crate) fn now(&self) -> StopReason {
-        *self.ending.borrow()
+        *self.reason.borrow()
     }
 
     /// Waits until reading must stop, and returns the reason.
     pub(crate) async fn wait(&self) -> StopReason {
-        self.until(|ending| *ending != StopReason::No).await
+        self.until(|reason| *reason != StopReason::No).await
     }
 
     pub(crate) async fn wait_for_second_signal(&self) {
-        self.until(|ending| *ending == StopReason::SecondSignal)
+        self.until(|reason| *reason == StopReason::SecondSignal)
             .await;
     }
 
     async fn until(&self, reached: impl FnMut(&StopReason) -> bool) -> StopReason {
-        let mut ending = self.ending.clone();
-        let reason = ending.wait_for(reached).await.map(|ending| *ending);
-        match reason {
-            Ok(ending) => ending,
+        let mut receiver = self.reason.clone();
+        let changed = receiver.wait_for(reached).await.map(|reason| *reason);
+        match changed {
+            Ok(reason) => reason,
             // All senders were dropped, so wait forever.
             Err(_) => std::future::pending().await,
         }
@@ -66,6 +66,7 @@ impl StopSignal {
 /// Turns signals into values of [`StopReason`].
 struct Signals {
     sender: watch::Sender<StopReason>,
+    /// When the first signal arrived.
     first: Option<Instant>,
 }
 
@@ -93,6 +94,7 @@ impl Signals {
 fn listen_for_signals(sender: watch::Sender<StopReason>) -> anyhow::Result<()> {
     let mut arriving = signals::Signals::listen().context("cannot listen for signals")?;
     let mut signals = Signals::new(sender);
+
     tokio::spawn(async move {
         loop {
             signals.on_signal(arriving.next().await.0);
@@ -106,33 +108,40 @@ fn listen_for_signals(sender: watch::Sender<StopReason>) -> anyhow::Result<()> {
 fn watch_output(sender: watch::Sender<StopReason>) {
     use rustix::event::{PollFd, PollFlags, poll};
     use rustix::fs::FileType;
+
     std::thread::spawn(move || {
         let output = std::io::stdout();
+
         // On macOS `poll` is unreliable for devices and sockets, so the next write detects a close.
         let is_pipe = || {
             rustix::fs::fstat(&output)
                 .is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Fifo)
         };
-        let gone = match cfg!(target_os = "linux") {
-            true => PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL,
-            false if is_pipe() => PollFlags::ERR | PollFlags::HUP,
-            false => return,
+        let closed_flags = if cfg!(target_os = "linux") {
+            PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL
+        } else if is_pipe() {
+            PollFlags::ERR | PollFlags::HUP
+        } else {
+            return;
         };
+
         loop {
             // Linux always reports errors and hang-ups, but macOS only on request.
             let mut watched = [PollFd::new(&output, PollFlags::HUP)];
             match poll(&mut watched, None) {
-                Ok(_) if watched[0].revents().intersects(gone) => break,
+                Ok(_) if watched[0].revents().intersects(closed_flags) => break,
                 Err(rustix::io::Errno::INTR) => {}
                 Ok(_) | Err(_) => return,
             }
         }
-        sender.send_if_modified(|ending| {
-            let first = *ending == StopReason::No;
-            if first {
-                *ending = StopReason::HangUp;
+
+        // An earlier signal remains the reason to stop.
+        sender.send_if_modified(|reason| {
+            let is_first = *reason == StopReason::No;
+            if is_first {
+                *reason = StopReason::HangUp;
             }
-            first
+            is_first
         });
     });
 }

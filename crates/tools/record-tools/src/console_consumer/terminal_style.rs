@@ -15,9 +15,8 @@ pub(crate) struct TerminalStyle {
 impl TerminalStyle {
     pub(super) fn new(has_color: bool) -> TerminalStyle {
         let code = |kind: TokenKind| {
-            mark_trusted_bytes(
-                format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes(),
-            )
+            let parameter = kind.color().map_or(1, |color| 30 + color);
+            mark_trusted_bytes(format!("\x1b[{parameter}m").as_bytes())
         };
         let kinds = [
             TokenKind::Name,
@@ -27,6 +26,7 @@ impl TerminalStyle {
             TokenKind::Hex,
             TokenKind::Escape,
         ];
+
         TerminalStyle {
             codes: kinds
                 .into_iter()
@@ -48,9 +48,11 @@ impl TerminalStyle {
             .iter()
             .find(|(colored, _)| *colored == kind)
         {
-            Some((_, code)) => [&code[..], text.as_bytes(), &self.reset[..]]
-                .into_iter()
-                .for_each(|part| out.extend_from_slice(part)),
+            Some((_, code)) => {
+                out.extend_from_slice(code);
+                out.extend_from_slice(text.as_bytes());
+                out.extend_from_slice(&self.reset);
+            }
             None => out.extend_from_slice(text.as_bytes()),
         });
     }

@@ -56,6 +56,7 @@ impl FetchedBatches {
         let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes()) else {
             return;
         };
+
         let mut partitions = self.partitions();
         let state = partitions.entry(partition.clone()).or_default();
         if fetch_offset > state.next_offset {
@@ -63,10 +64,13 @@ impl FetchedBatches {
             state.unfinished.clear();
         }
         state.last_stable_offset = data.last_stable_offset;
+
         let mut rest = &bytes[..];
         while let Ok(batch) = BatchView::parse(rest) {
             let header = *batch.header();
-            (rest, state.next_offset) = (&rest[batch.bytes().len()..], header.next_offset());
+            rest = &rest[batch.bytes().len()..];
+            state.next_offset = header.next_offset();
+
             if header.is_control() {
                 let key = batch.records().next().and_then(|marker| marker.ok()?.key);
                 let is_abort = key.and_then(|key| ControlRecordType::parse(&key))
@@ -92,6 +96,7 @@ impl Partition {
             .entry(producer_id)
             .or_default()
             .insert(offsets.start);
+
         if self.batches.len() > MAX_BATCHES
             && let Some((base, oldest)) = self.batches.pop_first()
             && let Some(bases) = self.unfinished.get_mut(&oldest.producer_id)
@@ -104,41 +109,40 @@ impl Partition {
         let Some(mut bases) = self.unfinished.remove(&producer_id) else {
             return;
         };
+
         // Exclude batches after the marker, which may already be known after a backward seek.
         let later = bases.split_off(&marker_offset);
-        self.unfinished
-            .extend((!later.is_empty()).then_some((producer_id, later)));
+        if !later.is_empty() {
+            self.unfinished.insert(producer_id, later);
+        }
+
+        // The batches of a committed transaction are forgotten.
         for base in bases {
-            if let Some(batch) = self.batches.remove(&base).filter(|_| is_abort) {
-                self.printed_aborted += batch.printed;
-                self.batches.insert(
-                    base,
-                    Batch {
-                        is_aborted: true,
-                        printed: 0,
-                        ..batch
-                    },
-                );
+            if let Some(mut batch) = self.batches.remove(&base)
+                && is_abort
+            {
+                self.printed_aborted += std::mem::take(&mut batch.printed);
+                batch.is_aborted = true;
+                self.batches.insert(base, batch);
             }
         }
     }
 
     fn add_printed(&mut self, offsets: &Range<i64>) {
-        for (base, batch) in self
+        let overlapping = self
             .batches
             .range_mut(..offsets.end)
             .rev()
-            .take_while(|(_, batch)| batch.end > offsets.start)
-        {
-            let count = if batch.is_aborted {
-                &mut self.printed_aborted
+            .take_while(|(_, batch)| batch.end > offsets.start);
+
+        for (base, batch) in overlapping {
+            let start = offsets.start.max(*base);
+            let end = offsets.end.min(batch.end);
+            if batch.is_aborted {
+                self.printed_aborted += end.abs_diff(start);
             } else {
-                &mut batch.printed
-            };
-            *count += offsets
-                .end
-                .min(batch.end)
-                .abs_diff(offsets.start.max(*base));
+                batch.printed += end.abs_diff(start);
+            }
         }
     }
 }
@@ -166,19 +170,17 @@ impl TransactionTracker {
     pub(super) fn add_printed(&mut self, record: &PrintableRecord<'_>) {
         let end = record.offset.saturating_add(1);
         match &mut self.run {
-            Some((at, offsets))
+            Some((current, offsets))
                 if offsets.end == record.offset
-                    && at.partition == record.partition
-                    && at.topic == record.topic =>
+                    && current.partition == record.partition
+                    && current.topic == record.topic =>
             {
                 offsets.end = end
             }
             _ => {
                 self.end_run();
-                self.run = Some((
-                    TopicPartition::new(record.topic, record.partition),
-                    record.offset..end,
-                ));
+                let partition = TopicPartition::new(record.topic, record.partition);
+                self.run = Some((partition, record.offset..end));
             }
         }
     }
@@ -208,6 +210,7 @@ impl TransactionTracker {
     pub(super) async fn count(&mut self, cluster: &Cluster, counts: &mut Counts) {
         self.end_run();
         let partitions = std::mem::take(&mut *self.fetched.partitions());
+
         let mut unknown = Vec::new();
         for (partition, state) in &partitions {
             counts.aborted += state.printed_aborted;
@@ -226,6 +229,8 @@ impl TransactionTracker {
                 }
             }
         }
+
+        // A transaction was aborted if a `read_committed` fetch skips its record.
         for (TopicPartition { topic, partition }, offset, count) in unknown {
             let wanted = [PeekRequest {
                 partition: *partition,
@@ -233,9 +238,8 @@ impl TransactionTracker {
                 max_bytes: 1,
             }];
             let peeked = peek(cluster, topic, &wanted, 1, IsolationLevel::ReadCommitted).await;
-            if let Some(Ok(first)) = peeked
-                .ok()
-                .and_then(|mut peeked| Some(peeked.pop()?.next_record()))
+            if let Ok(mut peeked) = peeked
+                && let Some(Ok(first)) = peeked.pop().map(|mut records| records.next_record())
                 && first.is_none_or(|record| record.offset > offset)
             {
                 counts.aborted += count;

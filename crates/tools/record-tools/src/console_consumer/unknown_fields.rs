@@ -17,6 +17,7 @@ impl UnknownFields {
         if fields == 0 {
             return;
         }
+
         if self.records == 0 {
             self.first = format!(
                 "offset {} of {}-{}",
@@ -29,18 +30,18 @@ impl UnknownFields {
 
     /// Builds the warning message. `effect` describes what happened to the unknown fields.
     pub(super) fn notice(&self, effect: &str) -> Option<String> {
+        if self.records == 0 {
+            return None;
+        }
+
         let counted =
             |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-        (self.records > 0).then(|| {
-            let (fields, records, first) = (
-                counted(self.fields, "field"),
-                counted(self.records, "record"),
-                &self.first,
-            );
-            format!(
-                "the schema lacks {fields} of {records}, first at {first}, which {effect}; check \
-                 that it is the writer's schema"
-            )
-        })
+        let fields = counted(self.fields, "field");
+        let records = counted(self.records, "record");
+        let first = &self.first;
+        Some(format!(
+            "the schema lacks {fields} of {records}, first at {first}, which {effect}; check that \
+             it is the writer's schema"
+        ))
     }
 }

@@ -26,9 +26,10 @@ pub(crate) struct WriterFailed;
 impl Writer {
     pub(crate) fn start(mut out: Box<dyn Write + Send>) -> Writer {
         let (buffers, mut filled) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
-        let (progress, written) = watch::channel(0u64);
-        let (back, empty) = std_mpsc::channel();
-        let (end, done) = oneshot::channel();
+        let (written_sender, written) = watch::channel(0u64);
+        let (empty_sender, empty) = std_mpsc::channel();
+        let (done_sender, done) = oneshot::channel();
+
         std::thread::spawn(move || {
             let mut result = Ok(());
             while let Some(mut buffer) = filled.blocking_recv() {
@@ -36,15 +37,19 @@ impl Writer {
                 if result.is_err() {
                     break;
                 }
-                progress.send_modify(|written| *written += 1);
+
+                written_sender.send_modify(|written| *written += 1);
                 buffer.clear();
                 // Ignore errors: the receiver is only dropped on shutdown.
-                let _ = back.send(buffer);
+                let _ = empty_sender.send(buffer);
             }
+
+            // Closing these channels makes `send` and `drain` fail.
             drop(filled);
-            drop(progress);
-            let _ = end.send((out, result));
+            drop(written_sender);
+            let _ = done_sender.send((out, result));
         });
+
         Writer {
             buffers,
             written,
@@ -59,6 +64,7 @@ impl Writer {
         if buffer.is_empty() {
             return Ok(());
         }
+
         let permit = self.buffers.reserve().await.map_err(|_| WriterFailed)?;
         let next = self.empty.try_recv().unwrap_or_default();
         permit.send(std::mem::replace(buffer, next));

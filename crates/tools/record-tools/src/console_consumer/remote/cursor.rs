@@ -61,10 +61,13 @@ impl<'a> Cursor<'a> {
             let Some((run, later)) = self.runs.split_first() else {
                 break;
             };
+
             if self.segment == run.history.segments.len() {
-                (self.runs, self.segment) = (later, 0);
+                self.runs = later;
+                self.segment = 0;
             } else if !self.read(run).await? {
-                (self.segment, self.aborted) = (self.segment + 1, None);
+                self.segment += 1;
+                self.aborted = None;
             }
         }
         Ok(self.batches.pop_front())
@@ -72,13 +75,16 @@ impl<'a> Cursor<'a> {
 
     /// Reads more of the current segment. Returns false at its end.
     async fn read(&mut self, run: &'a SegmentRun) -> Result<bool, RemoteError> {
-        let (history, segment) = (&run.history, &run.history.segments[self.segment]);
+        let history = &run.history;
+        let segment = &history.segments[self.segment];
         let usable = history.offsets_of(segment);
-        let wanted = self.offsets.start.max(usable.start)
-            ..self.offsets.end.min(usable.end).min(run.offsets.end);
+        let start = self.offsets.start.max(usable.start);
+        let end = self.offsets.end.min(usable.end).min(run.offsets.end);
+        let wanted = start..end;
         if wanted.is_empty() {
             return Ok(false);
         }
+
         let read = self
             .storage
             .read(segment, wanted.start, wanted.end, READ_SIZE, true)
@@ -86,17 +92,17 @@ impl<'a> Cursor<'a> {
         let Some(read) = read.filter(|read| !read.records.is_empty()) else {
             return Ok(false);
         };
+
         if read.is_near_end {
             let following = history.segments[self.segment + 1..]
                 .iter()
                 .take_while(|next| next.start_offset < self.offsets.end);
             self.storage.prefetch(&mut following.cloned());
         }
-        for batch in Batches::new(&read.records)
-            .flatten()
-            .filter(|batch| !batch.header().is_control())
-        {
-            if !self.is_hidden(history, batch.header()).await? {
+
+        for batch in Batches::new(&read.records).flatten() {
+            let header = batch.header();
+            if !header.is_control() && !self.is_hidden(history, header).await? {
                 let bytes = read.records.slice_ref(batch.bytes());
                 self.batches.push_back(Batch {
                     topic: &history.topic,
@@ -106,10 +112,12 @@ impl<'a> Cursor<'a> {
                 });
             }
         }
+
         self.offsets.start = read.next_offset.min(wanted.end);
         Ok(true)
     }
 
+    /// Returns whether `read_committed` hides this batch, because its transaction was aborted.
     async fn is_hidden(
         &mut self,
         history: &History,
@@ -118,14 +126,17 @@ impl<'a> Cursor<'a> {
         if !self.only_committed || !header.is_transactional() {
             return Ok(false);
         }
+
         if self.aborted.is_none() {
             self.aborted = Some(self.storage.aborted_txns_in(history, self.segment).await?);
         }
         let aborted = self.aborted.as_deref().unwrap_or_default();
-        let begun = &aborted[..aborted.partition_point(|txn| {
+
+        // Only the producer's last transaction that began at or before the batch can contain it.
+        let begun = aborted.partition_point(|txn| {
             (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset)
-        })];
-        Ok(begun.last().is_some_and(|txn| {
+        });
+        Ok(aborted[..begun].last().is_some_and(|txn| {
             txn.producer_id == header.producer_id && txn.last_offset > header.base_offset
         }))
     }
@@ -135,12 +146,13 @@ impl Batch<'_> {
     /// Decompresses the wanted records one by one.
     pub(super) fn records(&self) -> impl Iterator<Item = anyhow::Result<ConsumerRecord>> {
         let view = BatchView::parse(&self.bytes).expect("the cursor has parsed the batch");
-        let (header, partition) = (*view.header(), self.partition);
+        let header = *view.header();
+        let partition = self.partition;
         let topic: Arc<str> = self.topic.into();
-        let records = view.records().filter(|record| {
-            !record
-                .as_ref()
-                .is_ok_and(|record| !self.wanted.contains(&record.offset))
+
+        let records = view.records().filter(|record| match record {
+            Ok(record) => self.wanted.contains(&record.offset),
+            Err(_) => true,
         });
         records.map(move |record| match record {
             Ok(record) => Ok(ConsumerRecord {

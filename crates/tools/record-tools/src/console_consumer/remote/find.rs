@@ -32,7 +32,9 @@ pub(super) async fn load_partitions(
             .collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
     };
-    let (mut chosen, mut backups) = (Vec::new(), Vec::<RestoredPartition>::new());
+
+    let mut chosen = Vec::new();
+    let mut backups: Vec<RestoredPartition> = Vec::new();
     for (topic, name) in searches {
         let mut listed = session
             .with_progress("Listing the segments", storage.list(topic))
@@ -47,6 +49,8 @@ pub(super) async fn load_partitions(
             .filter(|segment| segment.is_whole)
             .map(|segment| segment.topic.as_str())
             .collect_set();
+
+        // Compacted topics have no tiered segments, so look for them in the backup.
         let count_before = backups.len();
         if topic.is_none() || tiered.is_empty() {
             let is_wanted = |name: &str, id: Uuid| {
@@ -58,19 +62,17 @@ pub(super) async fn load_partitions(
                     && !tiered.contains(name)
                     && request.topic_id.is_none_or(|wanted| wanted == id)
             };
-            match session
-                .with_progress(
-                    "Reading the backup",
-                    find_compacted(&Store::new(storage.clone()), &is_wanted),
-                )
-                .await
-            {
+
+            let store = Store::new(storage.clone());
+            let lookup = find_compacted(&store, &is_wanted);
+            match session.with_progress("Reading the backup", lookup).await {
                 Err(error) if !tiered.is_empty() => {
                     session.warn(format_args!("compacted topics are left out: {error}"))
                 }
                 found => backups.extend(found?),
             }
         }
+
         if tiered.is_empty() && backups.len() == count_before {
             let id = request
                 .topic_id
@@ -78,40 +80,44 @@ pub(super) async fn load_partitions(
                 .unwrap_or_default();
             return Err(no_segments_error(storage, &format!(" of {name}{id}")));
         }
-        for of_topic in listed.chunk_by(|one, other| one.topic == other.topic) {
-            require_unique_topic_id(of_topic)?;
-            chosen.extend(choose_partitions(session, &request.partitions, of_topic));
+
+        for topic_segments in listed.chunk_by(|one, other| one.topic == other.topic) {
+            require_unique_topic_id(topic_segments)?;
+            chosen.extend(choose_partitions(
+                session,
+                &request.partitions,
+                topic_segments,
+            ));
         }
     }
+
     if let PartitionChoice::Listed(ranges) = &request.partitions {
         backups.retain(|backup| ranges.iter().any(|range| range.contains(&backup.partition)));
     }
     if chosen.is_empty() && backups.is_empty() {
         return Err(no_segments_error(storage, " of these partitions"));
     }
-    // A lagging replica of a bucket can have the newest manifests without their other objects.
+
+    // Drop the incomplete segments at the end of each partition. A lagging replica of a bucket can
+    // have the newest manifests without their other objects.
     for all in std::mem::take(&mut chosen).chunk_by(is_same_partition) {
-        let (complete, lagging) = all.split_at(
-            all.iter()
-                .rposition(|it| it.missing_objects == 0)
-                .map_or(0, |last| last + 1),
-        );
+        let last_complete = all.iter().rposition(|segment| segment.missing_objects == 0);
+        let (complete, lagging) = all.split_at(last_complete.map_or(0, |last| last + 1));
         chosen.extend_from_slice(complete);
-        if let Some(ListedSegment {
-            topic,
-            partition,
-            start_offset,
-            ..
-        }) = lagging.first()
-            && request.end_offset.is_none_or(|end| end > *start_offset)
+
+        if let Some(first) = lagging.first()
+            && request
+                .end_offset
+                .is_none_or(|end| end > first.start_offset)
         {
             session.warn(format_args!(
-                "the segments of {topic}-{partition} from offset {start_offset} on lack objects, \
-                 and are left out"
+                "the segments of {}-{} from offset {} on lack objects, and are left out",
+                first.topic, first.partition, first.start_offset
             ));
             *holes += 1;
         }
     }
+
     // Even `--tail` needs every manifest, because only their leader epochs show which segments are
     // last.
     let mut histories = load_histories(session, storage, &chosen).await?;
@@ -131,6 +137,7 @@ async fn load_histories(
     if listed.is_empty() {
         return Ok(Vec::new());
     }
+
     let histories = session
         .with_progress("Reading the manifests", storage.histories(listed))
         .await
@@ -145,35 +152,37 @@ async fn load_histories(
 }
 
 /// Fails if several topic ids share the name, because the user may want the deleted topic.
-fn require_unique_topic_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
+fn require_unique_topic_id(topic_segments: &[ListedSegment]) -> Result<(), Failure> {
     let mut uploads: BTreeMap<Uuid, i64> = BTreeMap::new();
-    for segment in of_topic {
+    for segment in topic_segments {
         let latest = uploads.entry(segment.topic_id).or_default();
         *latest = segment.modified_ms.max(*latest);
     }
     if uploads.len() == 1 {
         return Ok(());
     }
+
     let ids: Vec<String> = uploads
         .iter()
         .map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest)))
         .collect();
     let message = format!(
         "the topic '{}' was created {} times, with the ids {}",
-        of_topic[0].topic,
+        topic_segments[0].topic,
         ids.len(),
         ids.join(", ")
     );
     Err(Failure::new(message).advise("choose one with --topic-id"))
 }
 
+/// Returns the segments of the chosen partitions, and warns of chosen partitions that have none.
 fn choose_partitions(
     session: &mut Session,
     choice: &PartitionChoice,
-    of_topic: &[ListedSegment],
+    topic_segments: &[ListedSegment],
 ) -> Vec<ListedSegment> {
     const MAX_NAMES_SHOWN: usize = 10;
-    let present: BTreeSet<i32> = of_topic
+    let present: BTreeSet<i32> = topic_segments
         .iter()
         .filter(|segment| segment.is_whole)
         .map(|segment| segment.partition)
@@ -185,6 +194,7 @@ fn choose_partitions(
             vec![0..=present.last().copied().unwrap_or(0)]
         }
     };
+
     let mut absent = wanted
         .iter()
         .cloned()
@@ -193,7 +203,7 @@ fn choose_partitions(
     let names: Vec<String> = absent
         .by_ref()
         .take(MAX_NAMES_SHOWN)
-        .map(|partition| format!("{}-{partition}", of_topic[0].topic))
+        .map(|partition| format!("{}-{partition}", topic_segments[0].topic))
         .collect();
     if !names.is_empty() {
         let more = if absent.next().is_some() {
@@ -206,14 +216,11 @@ fn choose_partitions(
             names.join(", ")
         ));
     }
-    of_topic
+
+    let is_wanted = |partition: i32| wanted.iter().any(|range| range.contains(&partition));
+    topic_segments
         .iter()
-        .filter(|segment| {
-            segment.is_whole
-                && wanted
-                    .iter()
-                    .any(|range| range.contains(&segment.partition))
-        })
+        .filter(|segment| segment.is_whole && is_wanted(segment.partition))
         .cloned()
         .collect()
 }
