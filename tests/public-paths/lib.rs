@@ -37,3 +37,9 @@ pub mod ottla {
 
 #[doc(inline)]
 pub use ::ottla_broker;
+
+/// Checks that the released macro still expands to a valid program.
+#[expect(dead_code, reason = "it only has to compile")]
+mod program {
+    ::ottla::executable!(::ottla::tools::ottla(std::env::args_os().collect(), &[]));
+}
