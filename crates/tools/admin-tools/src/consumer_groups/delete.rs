@@ -15,8 +15,10 @@ pub(super) async fn groups(
     servers: &str,
 ) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
+
     if options.is_short() && !options.has("all-groups") {
-        // `groups delete readers orders` may be meant to delete offsets for topic `orders`.
+        // `groups delete readers orders` may be meant to delete the offsets of topic `orders`, so
+        // the short command deletes nothing unless every name is a group.
         for (id, description) in admin.describe_consumer_groups(&ids).await {
             if let Err(error) = description
                 && error.is(ErrorCode::GroupIdNotFound)
@@ -25,6 +27,7 @@ pub(super) async fn groups(
             }
         }
     }
+
     deletion::run(
         session,
         options,
@@ -41,14 +44,7 @@ pub(super) async fn offsets(
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
-    let group = options.value("group")?.unwrap_or_default().to_owned();
-    delete_offsets::delete_for_topics(
-        session,
-        options,
-        admin,
-        Kind::Consumer,
-        &group,
-        &options.values("topic"),
-    )
-    .await
+    let group = options.value("group")?.unwrap_or_default();
+    let topics = options.values("topic");
+    delete_offsets::delete_for_topics(session, options, admin, Kind::Consumer, group, &topics).await
 }

@@ -31,19 +31,21 @@ struct Scanner<'a> {
     rest: &'a str,
     open_groups: usize,
     names: Vec<String>,
-    before: PrevToken,
+    previous: PrevToken,
 }
 
+/// Returns RE2/J's message if the expression is invalid.
 pub(super) fn check(expression: &str) -> Result<(), &'static str> {
     let mut scanner = Scanner {
         rest: expression,
         open_groups: 0,
         names: Vec::new(),
-        before: PrevToken::Nothing,
+        previous: PrevToken::Nothing,
     };
     while let Some(next) = scanner.rest.chars().next() {
         scanner.step(next)?;
     }
+
     if scanner.open_groups > 0 {
         Err(MISSING_PAREN)
     } else {
@@ -68,77 +70,53 @@ impl Scanner<'_> {
         }
     }
 
+    /// Parses the token that begins with the character `next`.
     fn step(&mut self, next: char) -> Result<(), &'static str> {
+        // A brace that does not start a valid count is an ordinary character.
+        if let Some((min, max)) = self.parse_counts() {
+            if min > MAX_REPEATS || max.is_some_and(|max| max > MAX_REPEATS || max < min) {
+                return Err(BAD_REPEAT_COUNT);
+            }
+            return self.parse_repetition();
+        }
+
+        self.take();
         match next {
-            '(' => {
-                self.take();
-                self.group()
-            }
-            ')' => {
-                self.take();
-                // RE2/J reports this as an internal error too.
-                self.open_groups = self.open_groups.checked_sub(1).ok_or(INTERNAL_ERROR)?;
-                self.before = PrevToken::Atom;
-                Ok(())
-            }
+            '*' | '+' | '?' => return self.parse_repetition(),
+            '(' => return self.parse_group(),
             '|' => {
-                self.take();
-                self.before = PrevToken::Nothing;
-                Ok(())
+                self.previous = PrevToken::Nothing;
+                return Ok(());
             }
-            '[' => {
-                self.take();
-                self.before = PrevToken::Atom;
-                self.parse_class()
-            }
-            '*' | '+' | '?' => {
-                self.take();
-                self.parse_repetition()
-            }
-            '{' => match self.parse_counts() {
-                Some((min, max)) => {
-                    if min > MAX_REPEATS || max.is_some_and(|max| max > MAX_REPEATS || max < min) {
-                        return Err(BAD_REPEAT_COUNT);
-                    }
-                    self.parse_repetition()
-                }
-                // A brace that does not start a valid count is an ordinary character.
-                None => {
-                    self.take();
-                    self.before = PrevToken::Atom;
-                    Ok(())
-                }
-            },
+            // RE2/J reports an unmatched parenthesis as an internal error too.
+            ')' => self.open_groups = self.open_groups.checked_sub(1).ok_or(INTERNAL_ERROR)?,
+            '[' => self.parse_class()?,
             '\\' => {
-                self.take();
-                self.before = PrevToken::Atom;
                 if self.take_prefix("Q") {
                     let end = self.rest.find("\\E");
                     self.rest = end.map_or("", |end| &self.rest[end + 2..]);
-                    return Ok(());
-                }
-                if self.rest.starts_with(['A', 'b', 'B', 'z']) {
+                } else if self.rest.starts_with(['A', 'b', 'B', 'z']) {
                     self.take();
-                    return Ok(());
+                } else {
+                    self.parse_escape()?;
                 }
-                self.escape().map(|_| ())
             }
-            _ => {
-                self.take();
-                self.before = PrevToken::Atom;
-                Ok(())
-            }
+            _ => {}
         }
+
+        self.previous = PrevToken::Atom;
+        Ok(())
     }
 
     fn parse_repetition(&mut self) -> Result<(), &'static str> {
-        match self.before {
+        match self.previous {
             PrevToken::Nothing => return Err(BAD_REPEAT_ARGUMENT),
             PrevToken::Repetition => return Err(NESTED_REPEAT),
             PrevToken::Atom => {}
         }
+
         self.take_prefix("?");
-        self.before = PrevToken::Repetition;
+        self.previous = PrevToken::Repetition;
         Ok(())
     }
 
@@ -147,53 +125,73 @@ impl Scanner<'_> {
     fn parse_counts(&mut self) -> Option<(u32, Option<u32>)> {
         let inner = self.rest.strip_prefix('{')?;
         let end = inner.find('}')?;
+
         let number = |text: &str| {
             let digits = !text.is_empty()
                 && text.bytes().all(|byte| byte.is_ascii_digit())
                 && (text == "0" || !text.starts_with('0'));
             digits.then(|| text.parse().unwrap_or(u32::MAX))
         };
-        let parse_counts = match inner[..end].split_once(',') {
+
+        let counts = match inner[..end].split_once(',') {
             None => number(&inner[..end]).map(|count| (count, Some(count))),
             Some((min, "")) => number(min).map(|min| (min, None)),
             Some((min, max)) => Some((number(min)?, Some(number(max)?))),
         }?;
         self.rest = &inner[end + 1..];
-        Some(parse_counts)
+        Some(counts)
     }
 
     /// Parses the start of a group, after `(`.
-    fn group(&mut self) -> Result<(), &'static str> {
-        self.before = PrevToken::Nothing;
+    fn parse_group(&mut self) -> Result<(), &'static str> {
+        self.previous = PrevToken::Nothing;
         if !self.take_prefix("?") {
             self.open_groups += 1;
             return Ok(());
         }
+
         if self.take_prefix("P<") || self.take_prefix("<") {
-            let end = self.rest.find('>').ok_or(BAD_NAMED_CAPTURE)?;
-            let name = &self.rest[..end];
-            if name.is_empty() || !name.chars().all(|c| c == '_' || c.is_ascii_alphanumeric()) {
-                return Err(BAD_NAMED_CAPTURE);
-            }
-            if self.names.iter().any(|other| other == name) {
-                return Err(DUPLICATE_NAME);
-            }
-            self.names.push(name.to_owned());
-            self.rest = &self.rest[end + 1..];
-            self.open_groups += 1;
-            return Ok(());
+            self.parse_group_name()
+        } else {
+            self.parse_flags()
         }
-        // Inline flags end with `)`, or with `:` and the group's body.
-        let (mut minus, mut flags_since_minus) = (false, true);
+    }
+
+    /// Parses the name of a capture group, after `(?P<` or `(?<`.
+    fn parse_group_name(&mut self) -> Result<(), &'static str> {
+        let end = self.rest.find('>').ok_or(BAD_NAMED_CAPTURE)?;
+        let name = &self.rest[..end];
+        if name.is_empty() || !name.chars().all(|c| c == '_' || c.is_ascii_alphanumeric()) {
+            return Err(BAD_NAMED_CAPTURE);
+        }
+        if self.names.iter().any(|other| other == name) {
+            return Err(DUPLICATE_NAME);
+        }
+
+        self.names.push(name.to_owned());
+        self.rest = &self.rest[end + 1..];
+        self.open_groups += 1;
+        Ok(())
+    }
+
+    /// Parses inline flags, after `(?`. They end with `)`, or with `:` and the group's body.
+    fn parse_flags(&mut self) -> Result<(), &'static str> {
+        let mut has_minus = false;
+        // A minus must be followed by at least one flag.
+        let mut may_end = true;
+
         loop {
             match self.take() {
-                Some('i' | 'm' | 's' | 'U') => flags_since_minus = true,
-                Some('-') if !minus => (minus, flags_since_minus) = (true, false),
-                Some(':') if flags_since_minus => {
+                Some('i' | 'm' | 's' | 'U') => may_end = true,
+                Some('-') if !has_minus => {
+                    has_minus = true;
+                    may_end = false;
+                }
+                Some(':') if may_end => {
                     self.open_groups += 1;
                     return Ok(());
                 }
-                Some(')') if flags_since_minus => return Ok(()),
+                Some(')') if may_end => return Ok(()),
                 _ => return Err(BAD_PERL_SYNTAX),
             }
         }
@@ -202,15 +200,17 @@ impl Scanner<'_> {
     /// Parses a character class, after `[`.
     fn parse_class(&mut self) -> Result<(), &'static str> {
         self.take_prefix("^");
-        let mut first = true;
+        // A `]` at the start of a class is an ordinary character.
+        let mut is_first = true;
         loop {
             if self.rest.is_empty() {
                 return Err(MISSING_BRACKET);
             }
-            if !first && self.take_prefix("]") {
+            if !is_first && self.take_prefix("]") {
                 return Ok(());
             }
-            first = false;
+            is_first = false;
+
             if let Some(rest) = self.rest.strip_prefix("[:")
                 && let Some(end) = rest.find(":]")
             {
@@ -221,13 +221,15 @@ impl Scanner<'_> {
                 self.rest = &rest[end + 2..];
                 continue;
             }
+
             if let Some(rest) = self.rest.strip_prefix('\\')
                 && rest.starts_with(['d', 'D', 's', 'S', 'w', 'W', 'p', 'P'])
             {
                 self.take();
-                self.escape()?;
+                self.parse_escape()?;
                 continue;
             }
+
             let low = self.class_character()?;
             // A hyphen at the end of a class is an ordinary character.
             if self.rest.starts_with('-') && !self.rest.starts_with("-]") {
@@ -246,7 +248,7 @@ impl Scanner<'_> {
             Some('\\') => match self.rest.chars().next() {
                 // A character class such as `\d` cannot be the end of a range.
                 Some('d' | 'D' | 's' | 'S' | 'w' | 'W' | 'p' | 'P') => Err(BAD_ESCAPE),
-                _ => self.escape()?.ok_or(BAD_ESCAPE),
+                _ => self.parse_escape()?.ok_or(BAD_ESCAPE),
             },
             Some(character) => Ok(character),
         }
@@ -254,25 +256,11 @@ impl Scanner<'_> {
 
     /// Parses an escape sequence, after `\`. Returns the character, or `None` for a character
     /// class.
-    fn escape(&mut self) -> Result<Option<char>, &'static str> {
+    fn parse_escape(&mut self) -> Result<Option<char>, &'static str> {
         let character = self.take().ok_or(TRAILING_BACKSLASH)?;
         match character {
             'd' | 'D' | 's' | 'S' | 'w' | 'W' => Ok(None),
-            'p' | 'P' => {
-                let name = if self.take_prefix("{") {
-                    let end = self.rest.find('}').ok_or(BAD_CLASS_RANGE)?;
-                    let name = self.rest[..end].to_owned();
-                    self.rest = &self.rest[end + 1..];
-                    name
-                } else {
-                    self.take().ok_or(BAD_CLASS_RANGE)?.to_string()
-                };
-                let name = name.trim_start_matches('^');
-                match name == "Any" || regex::Regex::new(&format!("\\p{{{name}}}")).is_ok() {
-                    true => Ok(None),
-                    false => Err(BAD_CLASS_RANGE),
-                }
-            }
+            'p' | 'P' => self.parse_unicode_class().map(|()| None),
             'a' => Ok(Some('\x07')),
             'f' => Ok(Some('\x0c')),
             'n' => Ok(Some('\n')),
@@ -280,28 +268,48 @@ impl Scanner<'_> {
             't' => Ok(Some('\t')),
             'v' => Ok(Some('\x0b')),
             'x' => self.parse_hex().map(Some),
-            // An octal number begins with 0 or has a second digit. A single other digit would be a
-            // back reference, which RE2 does not support.
-            '0'..='7' => {
-                let octal = |c: char| c.is_digit(8);
-                if character != '0' && !self.rest.starts_with(octal) {
-                    return Err(BAD_ESCAPE);
-                }
-                let mut code = character.to_digit(8).unwrap_or(0);
-                for _ in 0..2 {
-                    match self.rest.chars().next().and_then(|next| next.to_digit(8)) {
-                        Some(digit) => {
-                            code = code * 8 + digit;
-                            self.take();
-                        }
-                        None => break,
-                    }
-                }
-                Ok(char::from_u32(code))
-            }
+            '0'..='7' => self.parse_octal(character),
             other if other.is_ascii_alphanumeric() => Err(BAD_ESCAPE),
             other => Ok(Some(other)),
         }
+    }
+
+    /// Parses the name of a Unicode class, after `\p`: one letter, or a name in braces.
+    fn parse_unicode_class(&mut self) -> Result<(), &'static str> {
+        let name = if self.take_prefix("{") {
+            let end = self.rest.find('}').ok_or(BAD_CLASS_RANGE)?;
+            let name = self.rest[..end].to_owned();
+            self.rest = &self.rest[end + 1..];
+            name
+        } else {
+            self.take().ok_or(BAD_CLASS_RANGE)?.to_string()
+        };
+
+        let name = name.trim_start_matches('^');
+        if name == "Any" || regex::Regex::new(&format!("\\p{{{name}}}")).is_ok() {
+            Ok(())
+        } else {
+            Err(BAD_CLASS_RANGE)
+        }
+    }
+
+    /// Parses an octal number of up to three digits, after its first digit.
+    fn parse_octal(&mut self, first: char) -> Result<Option<char>, &'static str> {
+        // An octal number begins with 0 or has a second digit. A single other digit would be a back
+        // reference, which RE2 does not support.
+        if first != '0' && !self.rest.starts_with(|c: char| c.is_digit(8)) {
+            return Err(BAD_ESCAPE);
+        }
+
+        let mut code = first.to_digit(8).unwrap_or(0);
+        for _ in 0..2 {
+            let Some(digit) = self.rest.chars().next().and_then(|next| next.to_digit(8)) else {
+                break;
+            };
+            code = code * 8 + digit;
+            self.take();
+        }
+        Ok(char::from_u32(code))
     }
 
     /// Parses a hexadecimal number, after `\x`: two digits, or any number of digits in braces.
@@ -316,6 +324,7 @@ impl Scanner<'_> {
             self.rest = &self.rest[2..];
             digits
         };
+
         let code = if digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             u32::from_str_radix(digits, 16).ok()
         } else {

@@ -17,6 +17,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
 use crate::group_tools::{Kind, explain_error, selected_group_ids};
 
+/// The flags that print a group's status even in a pipe.
 pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
 
 pub(super) fn wants_status(options: &Options) -> bool {
@@ -28,7 +29,7 @@ pub(super) struct GroupSelection<'a> {
     admin: &'a Admin,
     /// Whether an error about a topic is fatal, as in Kafka's tool.
     is_strict: bool,
-    pub(super) tracker: GroupSampler,
+    pub(super) sampler: GroupSampler,
 }
 
 impl<'a> GroupSelection<'a> {
@@ -37,20 +38,20 @@ impl<'a> GroupSelection<'a> {
         options: &'a Options,
         admin: &'a Admin,
     ) -> GroupSelection<'a> {
-        let detail = if wants_status(options)
-            || (session.terminals.stdout && session.format() != Format::Plain)
-        {
+        let is_for_terminal = session.terminals.stdout && session.format() != Format::Plain;
+        let detail = if wants_status(options) || is_for_terminal {
             DetailLevel::Status
         } else if options.is_short() {
             DetailLevel::StartOffsets
         } else {
             DetailLevel::EndOffsets
         };
+
         GroupSelection {
             options,
             admin,
             is_strict: session.compat(),
-            tracker: GroupSampler::new(detail),
+            sampler: GroupSampler::new(detail),
         }
     }
 
@@ -63,7 +64,8 @@ impl<'a> GroupSelection<'a> {
         load::offsets(self.admin, &mut groups)
             .await
             .map_err(java_exception::wrap_rethrown)?;
-        match self.tracker.sample(self.admin, &mut groups).await {
+
+        match self.sampler.sample(self.admin, &mut groups).await {
             Some(error) if self.is_strict => Err(java_exception::wrap_rethrown(error)),
             _ => Ok(groups),
         }
@@ -74,34 +76,35 @@ impl<'a> GroupSelection<'a> {
         if wants_status(self.options) {
             return self.sample_all_types().await;
         }
-        let (admin, mut groups) = (self.admin, Vec::new());
+
+        let admin = self.admin;
         let ids = selected_group_ids(self.options, admin, Kind::Consumer).await?;
+        let mut groups = Vec::new();
         for (id, described) in admin.describe_consumer_groups(&ids).await {
-            match described {
-                Ok(group) if group.state != GroupState::Dead => groups.push(group),
-                Ok(_) if ids.len() == 1 => {
-                    return Err(explain_error(
-                        admin,
-                        Kind::Consumer,
-                        &id,
-                        ErrorCode::GroupIdNotFound.into(),
-                    )
-                    .await);
+            let error = match described {
+                Ok(group) if group.state == GroupState::Dead => ErrorCode::GroupIdNotFound.into(),
+                Ok(group) => {
+                    groups.push(group);
+                    continue;
                 }
-                Err(error) if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) => {
-                    return Err(explain_error(admin, Kind::Consumer, &id, error).await);
-                }
-                // Keep watching the other groups if this one does not exist.
-                _ => {}
+                Err(error) => error,
+            };
+
+            // Keep watching the other groups if this one does not exist.
+            if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) {
+                return Err(explain_error(admin, Kind::Consumer, &id, error).await);
             }
         }
+
         self.sample_groups(groups).await
     }
 
+    /// Samples the selected groups, including share and streams groups.
     async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
-        let [named, topics]: [BTreeSet<&str>; 2] =
-            ["group", "topic"].map(|flag| self.options.values(flag).into_iter().collect_set());
-        let (mut groups, error) = load::list(self.admin).await;
+        let named: BTreeSet<&str> = self.options.values("group").into_iter().collect_set();
+        let topics: BTreeSet<&str> = self.options.values("topic").into_iter().collect_set();
+
+        let (mut groups, list_error) = load::list(self.admin).await;
         groups.retain(|group| {
             if named.is_empty() {
                 group.has_consumer_protocol()
@@ -109,37 +112,40 @@ impl<'a> GroupSelection<'a> {
                 named.contains(group.name.as_str())
             }
         });
-        let missing = named.iter().find(|name| {
+
+        // A partial list is enough if it contains all the named groups.
+        let is_listed = |name: &str| {
             groups
                 .binary_search_by(|group| group.name.as_str().cmp(name))
-                .is_err()
-        });
-        if let Some(error) = error.filter(|_| named.is_empty() || missing.is_some()) {
+                .is_ok()
+        };
+        let missing = named.iter().find(|name| !is_listed(name));
+        if let Some(error) = list_error
+            && (named.is_empty() || missing.is_some())
+        {
             return Err(error).context("cannot list the groups");
         }
         if let Some(&name) = missing {
             // An unlisted group may be unauthorized, so describe it to get the real error.
-            let error = self
+            let described = self
                 .admin
                 .describe_consumer_groups(&[name.to_owned()])
-                .await
+                .await;
+            let error = described
                 .into_values()
-                .find_map(Result::err);
-            return Err(explain_error(
-                self.admin,
-                Kind::Consumer,
-                name,
-                error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into()),
-            )
-            .await);
+                .find_map(Result::err)
+                .unwrap_or_else(|| ErrorCode::GroupIdNotFound.into());
+            return Err(explain_error(self.admin, Kind::Consumer, name, error).await);
         }
+
         load::load_members_and_offsets(self.admin, &mut groups)
             .await
             .context("cannot describe the groups")?;
         if !topics.is_empty() {
             groups.retain_mut(|group| group.retain_topics(&topics) || !named.is_empty());
         }
-        self.tracker.sample(self.admin, &mut groups).await;
+
+        self.sampler.sample(self.admin, &mut groups).await;
         Ok(groups)
     }
 }

@@ -12,14 +12,7 @@ pub(crate) fn as_names<S: serde::Serializer>(
     partitions: &[TopicPartition],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics
-            .entry(&partition.topic)
-            .or_default()
-            .push(partition.partition);
-    }
-    topics.serialize(serializer)
+    numbers_by_topic(partitions).serialize(serializer)
 }
 
 /// Formats partitions as `a:0,1;b:2`.
@@ -27,14 +20,8 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
     if partitions.is_empty() {
         return MISSING.to_owned();
     }
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for partition in partitions {
-        topics
-            .entry(&partition.topic)
-            .or_default()
-            .push(partition.partition);
-    }
-    let mut texts: Vec<String> = topics
+
+    let mut texts: Vec<String> = numbers_by_topic(partitions)
         .into_iter()
         .map(|(topic, mut numbers)| {
             numbers.sort_unstable();
@@ -42,7 +29,19 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
             format!("{topic}:{}", numbers.join(","))
         })
         .collect();
+
     // Kafka sorts the formatted strings, including the colon after the topic name.
     texts.shared_sort();
     texts.join(";")
+}
+
+fn numbers_by_topic(partitions: &[TopicPartition]) -> BTreeMap<&str, Vec<i32>> {
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for partition in partitions {
+        topics
+            .entry(&partition.topic)
+            .or_default()
+            .push(partition.partition);
+    }
+    topics
 }

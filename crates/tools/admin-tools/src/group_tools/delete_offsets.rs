@@ -10,7 +10,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::{exception, wrap_rethrown};
 use ottla_cli::output::{
-    Elide, Format, MISSING, Table, TableCell, Tone, max_width, number, pad, print_json, text,
+    Elide, Format, Table, TableCell, Tone, max_width, number, or_dash, pad, print_json, text,
 };
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -40,6 +40,7 @@ pub(crate) async fn delete_for_topics(
         .into_iter()
         .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)))
         .collect();
+
     delete_for_partitions(session, options, admin, kind, group, partitions, missing).await
 }
 
@@ -57,76 +58,107 @@ pub(crate) async fn delete_for_partitions(
     if options.has("dry-run") {
         return preview(session, admin, group, &partitions, &outcomes).await;
     }
-    // Kafka's client returns the first partition's error as the error of the whole call.
-    let first_error = match admin.delete_group_offsets(group, &partitions).await {
+
+    let first_error = delete(admin, group, partitions, &mut outcomes).await;
+
+    // Kafka's summary is only for plain output. Tables and JSON show the result in each row.
+    if first_error.is_none() && session.format() == Format::Plain {
+        writeln!(
+            session.out,
+            "Request succeeded for deleting offsets from group {group}."
+        )?;
+    }
+
+    let mut exit = Exit::SUCCESS;
+    if session.compat() {
+        // Kafka's tools print the error on standard output, and exit with 0.
+        if let Some(error) = first_error {
+            writeln!(session.out, "\nError: {}", summarize(&error)?)?;
+        }
+    } else {
+        if let Some(error) = first_error {
+            let summary = summarize(&error)?;
+            if error.is(ErrorCode::GroupIdNotFound) {
+                return Err(explain_error(admin, kind, group, error).await);
+            }
+            session.report(&anyhow::anyhow!("group '{group}': {summary}"));
+        }
+        if outcomes.values().any(Result::is_err) {
+            exit = Exit::FAILURE;
+        }
+    }
+
+    match session.format() {
+        Format::Plain => print_plain(session, &outcomes)?,
+        Format::Table => outcomes_table(&outcomes).print(session)?,
+        Format::Json => {
+            let rows: Vec<_> = outcomes
+                .iter()
+                .map(|(partition, outcome)| outcome_json(group, partition, outcome.as_ref().err()))
+                .collect();
+            print_json(session, &rows)?;
+        }
+    }
+    Ok(exit)
+}
+
+/// Sends the request, and adds the result of each partition to `outcomes`. Returns the first
+/// partition's error, which Kafka's client treats as the error of the whole call.
+async fn delete(
+    admin: &Admin,
+    group: &str,
+    partitions: Vec<TopicPartition>,
+    outcomes: &mut Outcomes,
+) -> Option<ClientError> {
+    match admin.delete_group_offsets(group, &partitions).await {
         Ok(results) => {
-            let first = results
+            let first_error = results
                 .values()
                 .find_map(|result| result.as_ref().err().cloned());
             outcomes.extend(results);
-            first
+            first_error
         }
         Err(error) => {
-            outcomes.extend(
-                partitions
-                    .into_iter()
-                    .map(|partition| (partition, Err(error.clone()))),
-            );
+            for partition in partitions {
+                outcomes.insert(partition, Err(error.clone()));
+            }
             Some(error)
         }
+    }
+}
+
+/// Returns Kafka's summary of an error. An error without an error code fails the command instead.
+fn summarize(error: &ClientError) -> anyhow::Result<String> {
+    let Some(code) = error.code() else {
+        return Err(wrap_rethrown(error.clone()));
     };
-    let failed = outcomes.values().any(Result::is_err);
-    // Kafka's summary is only for plain output. Tables and JSON show the result in each row.
-    let for_people = session.format() != Format::Plain;
-    match first_error {
-        None if for_people => {}
-        None => writeln!(
-            session.out,
-            "Request succeeded for deleting offsets from group {group}."
-        )?,
-        Some(error) => {
-            let text = match error.code() {
-                Some(
-                    code @ (ErrorCode::InvalidGroupId
-                    | ErrorCode::GroupIdNotFound
-                    | ErrorCode::GroupAuthorizationFailed
-                    | ErrorCode::NonEmptyGroup),
-                ) => code.message().to_owned(),
-                Some(
-                    ErrorCode::GroupSubscribedToTopic
-                    | ErrorCode::TopicAuthorizationFailed
-                    | ErrorCode::UnknownTopicOrPartition,
-                ) => {
-                    "Encountered some partition-level error, see the follow-up details.".to_owned()
-                }
-                Some(code) => format!("Encountered some unknown error: {}", code.name()),
-                None => return Err(wrap_rethrown(error)),
-            };
-            if session.compat() {
-                writeln!(session.out, "\nError: {text}")?;
-            } else if error.is(ErrorCode::GroupIdNotFound) {
-                return Err(explain_error(admin, kind, group, error).await);
-            } else {
-                session.report(&anyhow::anyhow!("group '{group}': {text}"));
-            }
+
+    Ok(match code {
+        ErrorCode::InvalidGroupId
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::NonEmptyGroup => code.message().to_owned(),
+        ErrorCode::GroupSubscribedToTopic
+        | ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::UnknownTopicOrPartition => {
+            "Encountered some partition-level error, see the follow-up details.".to_owned()
         }
-    }
-    match session.format() {
-        Format::Plain => print_outcomes(session, &outcomes)?,
-        Format::Table => outcomes_table(&outcomes).print(session)?,
-        Format::Json => {
-            let row = |(partition, outcome): (&TopicPartition, &Result<(), ClientError>)| {
-                let error = outcome.as_ref().err().map(ToString::to_string);
-                let number = (partition.partition >= 0).then_some(partition.partition);
-                json!({"group": group, "topic": partition.topic, "partition": number, "deleted": error.is_none(), "error": error})
-            };
-            print_json(session, &outcomes.iter().map(row).collect::<Vec<Value>>())?;
-        }
-    }
-    Ok(if failed && !session.compat() {
-        Exit::FAILURE
-    } else {
-        Exit::SUCCESS
+        _ => format!("Encountered some unknown error: {}", code.name()),
+    })
+}
+
+/// Returns the partition's number, or `None` if it stands for a whole topic.
+fn partition_number(partition: &TopicPartition) -> Option<i32> {
+    (partition.partition >= 0).then_some(partition.partition)
+}
+
+fn outcome_json(group: &str, partition: &TopicPartition, error: Option<&ClientError>) -> Value {
+    json!({
+        "group": group,
+        "topic": partition.topic,
+        "partition": partition_number(partition),
+        "deleted": error.is_none(),
+        "error": error.map(ToString::to_string),
     })
 }
 
@@ -136,12 +168,9 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
         number("PARTITION").or("PART"),
         text("OFFSET"),
     ]);
+
     for (partition, outcome) in outcomes {
-        let number = if partition.partition >= 0 {
-            partition.partition.to_string()
-        } else {
-            MISSING.to_owned()
-        };
+        let number = or_dash(&partition_number(partition));
         let status = match outcome {
             Ok(()) => TableCell::with_tone("deleted", Tone::Good),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
@@ -154,25 +183,17 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
     table
 }
 
-fn print_outcomes(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {
-    let topic_width = max_width(
-        outcomes.keys().map(|partition| partition.topic.as_str()),
-        15,
-    );
-    let mut write = |cells: [&str; 3]| {
-        write!(
-            session.out,
-            "\n{}",
-            pad(&[(cells[0], topic_width), (cells[1], 10), (cells[2], 15)])
-        )
+fn print_plain(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {
+    let topics = outcomes.keys().map(|partition| partition.topic.as_str());
+    let topic_width = max_width(topics, 15);
+    let mut write = |[topic, partition, status]: [&str; 3]| {
+        let row = pad(&[(topic, topic_width), (partition, 10), (status, 15)]);
+        write!(session.out, "\n{row}")
     };
+
     write(["TOPIC", "PARTITION", "STATUS"])?;
     for (partition, outcome) in outcomes {
-        let number = if partition.partition >= 0 {
-            partition.partition.to_string()
-        } else {
-            MISSING.to_owned()
-        };
+        let number = or_dash(&partition_number(partition));
         let status = match outcome {
             Ok(()) => "Successful".to_owned(),
             Err(error) => format!("Error: {}", exception(error)),
@@ -192,14 +213,20 @@ async fn preview(
     missing: &Outcomes,
 ) -> anyhow::Result<Exit> {
     let committed = fetch_committed(admin, group).await?;
+
     let mut deletable = Vec::new();
     for partition in partitions {
         let Some(Some(offset)) = committed.get(partition) else {
             continue;
         };
         if session.format() == Format::Json {
-            let (topic, number) = (&partition.topic, partition.partition);
-            deletable.push(json!({"group": group, "topic": topic, "partition": number, "offset": offset.offset, "deleted": false}));
+            deletable.push(json!({
+                "group": group,
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "offset": offset.offset,
+                "deleted": false,
+            }));
         } else {
             writeln!(
                 session.out,
@@ -211,13 +238,12 @@ async fn preview(
     if session.format() == Format::Json {
         print_json(session, &deletable)?;
     }
+
     let mut exit = Exit::SUCCESS;
     for partition in missing.keys() {
-        exit = session.report(
-            &Failure::new(format!("topic '{}' does not exist", partition.topic))
-                .with_code(ErrorCode::UnknownTopicOrPartition)
-                .into(),
-        );
+        let failure = Failure::new(format!("topic '{}' does not exist", partition.topic))
+            .with_code(ErrorCode::UnknownTopicOrPartition);
+        exit = session.report(&failure.into());
     }
     Ok(exit)
 }

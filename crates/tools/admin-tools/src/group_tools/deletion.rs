@@ -4,11 +4,11 @@
 //! `StreamsGroupService.deleteGroups`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, Write};
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::java_exception::{exception, wrap_rethrown};
+use ottla_cli::java_exception::exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
@@ -17,7 +17,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
-use super::{Kind, explain_error, stop_members_hint};
+use super::{Kind, explain_error, list_all, stop_members_hint};
 
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
     groups
@@ -31,6 +31,13 @@ pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> S
 struct DeleteError {
     error: ClientError,
     kafka: String,
+}
+
+impl From<ClientError> for DeleteError {
+    fn from(error: ClientError) -> DeleteError {
+        let kafka = exception(&error);
+        DeleteError { error, kafka }
+    }
 }
 
 pub(crate) struct DeletionResult {
@@ -51,6 +58,7 @@ pub(crate) async fn run(
     if options.has("dry-run") {
         return preview(session, admin, kind, ids).await;
     }
+
     match delete(session, options, (admin, servers), kind, ids, also).await? {
         Some(deletion) => print(session, admin, kind, deletion).await,
         None => Ok(Exit::FAILURE),
@@ -76,60 +84,55 @@ pub(crate) async fn delete(
         .filter(|id| !failed.contains_key(*id))
         .cloned()
         .collect();
-    let all = options.has("all-groups");
-    if all && !ids.is_empty() && !session.compat() {
-        session.announce("These groups will be deleted", &ids)?;
-    }
-    let what = if let [id] = &ids[..] {
-        format!("group '{id}'")
-    } else {
-        format!("{} groups", ids.len())
-    };
-    if !ids.is_empty()
-        && !session.confirm(&format!("Delete {what} and {also} at {servers}?"), all)?
-    {
-        return Ok(None);
-    }
-    let mut deleted = Vec::new();
-    for (id, result) in session
-        .with_progress("Deleting groups", admin.delete_groups(&ids))
-        .await
-    {
-        match result {
-            Ok(()) => deleted.push(id),
-            Err(error) => drop(failed.insert(
-                id,
-                DeleteError {
-                    kafka: exception(&error),
-                    error,
-                },
-            )),
+
+    let is_for_all = options.has("all-groups");
+    if !ids.is_empty() && !session.compat() {
+        if is_for_all {
+            session.announce("These groups will be deleted", &ids)?;
+        }
+        let groups = match &ids[..] {
+            [id] => format!("group '{id}'"),
+            _ => format!("{} groups", ids.len()),
+        };
+        if !session.confirm(
+            &format!("Delete {groups} and {also} at {servers}?"),
+            is_for_all,
+        )? {
+            return Ok(None);
         }
     }
+
+    let results = session
+        .with_progress("Deleting groups", admin.delete_groups(&ids))
+        .await;
+    let mut deleted = Vec::new();
+    for (id, result) in results {
+        match result {
+            Ok(()) => deleted.push(id),
+            Err(error) => {
+                failed.insert(id, error.into());
+            }
+        }
+    }
+
     Ok(Some(DeletionResult { deleted, failed }))
 }
 
 /// Rejects share and streams groups. Kafka's `kafka-consumer-groups` would delete them too.
 async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
-    let described = Kind::Consumer.members(admin, ids).await;
-    let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
+    let described = Kind::Consumer.count_members(admin, ids).await;
+    let is_unknown = |id: &&String| match described.get(*id) {
+        Some(Err(error)) => error.is(ErrorCode::GroupIdNotFound),
+        _ => false,
+    };
     let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
+
     let mut found = BTreeMap::new();
     for kind in [Kind::Share, Kind::Streams] {
-        for (id, _) in kind
-            .members(admin, &unknown)
-            .await
-            .into_iter()
-            .filter(|(_, members)| members.is_ok())
-        {
-            let error = ErrorCode::GroupIdNotFound.into();
-            found.insert(
-                id,
-                DeleteError {
-                    kafka: exception(&error),
-                    error,
-                },
-            );
+        for (id, members) in kind.count_members(admin, &unknown).await {
+            if members.is_ok() {
+                found.insert(id, ClientError::from(ErrorCode::GroupIdNotFound).into());
+            }
         }
     }
     found
@@ -142,126 +145,156 @@ async fn find_undeletable(
     kind: Kind,
     ids: &[String],
 ) -> anyhow::Result<BTreeMap<String, DeleteError>> {
-    let listed = admin
-        .list_groups(&kind.filter())
-        .await
-        .map_err(wrap_rethrown)?;
-    if let Some((_, error)) = listed.errors.into_iter().next() {
-        return Err(wrap_rethrown(error));
-    }
-    let states: BTreeMap<String, Option<GroupState>> = listed
-        .groups
+    let states: BTreeMap<String, Option<GroupState>> = list_all(admin, kind)
+        .await?
         .into_iter()
         .map(|group| (group.group_id, group.state))
         .collect_map();
-    let (noun, title) = (
-        kind.noun(),
-        if kind == Kind::Share {
-            "Share"
-        } else {
-            "Streams"
-        },
-    );
-    let refusal = |id: &String| {
-        let (code, kafka) = match states.get(id) {
-            None if kind == Kind::Share => (
-                ErrorCode::GroupIdNotFound,
-                format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."),
-            ),
-            None => {
-                let text = format!(
-                    "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a \
-                     {noun} group."
-                );
-                (ErrorCode::GroupIdNotFound, text)
-            }
-            Some(Some(GroupState::Dead)) => (
-                ErrorCode::GroupIdNotFound,
-                format!(
-                    "java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."
-                ),
-            ),
-            Some(None | Some(GroupState::Empty)) => return None,
-            Some(Some(_)) => {
-                let text = format!(
-                    "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' \
-                     is not EMPTY."
-                );
-                (ErrorCode::NonEmptyGroup, text)
-            }
-        };
-        Some((
-            id.clone(),
-            DeleteError {
-                error: code.into(),
-                kafka,
-            },
-        ))
-    };
-    Ok(ids.iter().filter_map(refusal).collect_map())
+
+    let refusals = ids
+        .iter()
+        .filter_map(|id| Some((id.clone(), refusal(kind, id, states.get(id))?)));
+    Ok(refusals.collect_map())
 }
 
+/// Returns why a share or streams group cannot be deleted. `state` is `None` if the group was not
+/// listed, and `Some(None)` if it was listed without a state.
+fn refusal(kind: Kind, id: &str, state: Option<&Option<GroupState>>) -> Option<DeleteError> {
+    let noun = kind.noun();
+    let title = if kind == Kind::Share {
+        "Share"
+    } else {
+        "Streams"
+    };
+
+    let (code, kafka) = match state {
+        Some(None | Some(GroupState::Empty)) => return None,
+        None if kind == Kind::Share => (
+            ErrorCode::GroupIdNotFound,
+            format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."),
+        ),
+        None => (
+            ErrorCode::GroupIdNotFound,
+            format!(
+                "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a \
+                 {noun} group."
+            ),
+        ),
+        Some(Some(GroupState::Dead)) => (
+            ErrorCode::GroupIdNotFound,
+            format!("java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."),
+        ),
+        Some(Some(_)) => (
+            ErrorCode::NonEmptyGroup,
+            format!(
+                "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is \
+                 not EMPTY."
+            ),
+        ),
+    };
+    Some(DeleteError {
+        error: code.into(),
+        kafka,
+    })
+}
+
+/// Prints which groups were deleted and why the others were not, and returns the exit code.
 pub(crate) async fn print(
     session: &mut Session,
     admin: &Admin,
     kind: Kind,
     deletion: DeletionResult,
 ) -> anyhow::Result<Exit> {
-    let DeletionResult { deleted, failed } = deletion;
-    let noun = kind.noun();
     if session.format() == Format::Json {
         let change = |id: &String| json!({"group": id, "change": "deleted", "dryRun": false});
-        print_json(session, &deleted.iter().map(change).collect::<Vec<_>>())?;
-    } else if failed.is_empty() {
-        // Kafka's tool prints quotes even if there is no name.
-        let is_empty_name = deleted.is_empty() && kind == Kind::Streams && session.compat();
-        let names = if is_empty_name {
+        let changes: Vec<_> = deletion.deleted.iter().map(change).collect();
+        print_json(session, &changes)?;
+    }
+
+    if session.compat() {
+        print_like_kafka(session, kind, deletion)?;
+        Ok(Exit::SUCCESS)
+    } else {
+        print_with_advice(session, admin, kind, deletion).await
+    }
+}
+
+/// Prints the result as Kafka's tools do, with the failures on standard output.
+fn print_like_kafka(session: &mut Session, kind: Kind, deletion: DeletionResult) -> io::Result<()> {
+    let DeletionResult { deleted, failed } = deletion;
+    if failed.is_empty() {
+        // Kafka's streams groups tool prints quotes even if there is no name.
+        let names = if deleted.is_empty() && kind == Kind::Streams {
             "''".to_owned()
         } else {
-            session.shown(&quote_names(&deleted))
+            quote_names(&deleted)
         };
+        return print_success(session, kind, &names);
+    }
+
+    let noun = kind.noun();
+    writeln!(
+        session.out,
+        "\nError: Deletion of some {noun} groups failed:"
+    )?;
+    for (id, DeleteError { kafka, .. }) in failed {
         writeln!(
             session.out,
-            "Deletion of requested {noun} groups ({names}) was successful."
+            "* Group '{id}' could not be deleted due to: {kafka}"
         )?;
     }
+
+    if !deleted.is_empty() {
+        writeln!(
+            session.out,
+            "\n{}",
+            partial_success(kind, &quote_names(&deleted))
+        )?;
+    }
+    Ok(())
+}
+
+/// Prints the result with the failures on standard error, where each can get advice.
+async fn print_with_advice(
+    session: &mut Session,
+    admin: &Admin,
+    kind: Kind,
+    deletion: DeletionResult,
+) -> anyhow::Result<Exit> {
+    let DeletionResult { deleted, failed } = deletion;
     if failed.is_empty() {
+        print_success(session, kind, &quote_names(&deleted))?;
         return Ok(Exit::SUCCESS);
     }
-    let end = if kind == Kind::Streams { "." } else { "" };
-    if session.compat() {
-        writeln!(
-            session.out,
-            "\nError: Deletion of some {noun} groups failed:"
-        )?;
-        for (id, refusal) in &failed {
-            writeln!(
-                session.out,
-                "* Group '{id}' could not be deleted due to: {}",
-                refusal.kafka
-            )?;
-        }
-        if !deleted.is_empty() {
-            writeln!(
-                session.out,
-                "\nThese {noun} groups were deleted successfully: {}{end}",
-                quote_names(&deleted)
-            )?;
-        }
-        return Ok(Exit::SUCCESS);
+
+    for (id, DeleteError { error, .. }) in failed {
+        session.report(&explain_error(admin, kind, &id, error).await);
     }
-    for (id, refusal) in failed {
-        let failure = explain_error(admin, kind, &id, refusal.error).await;
-        session.report(&failure);
-    }
+
     if !deleted.is_empty() && session.format() != Format::Json {
         let names = session.shown(&quote_names(&deleted));
-        writeln!(
-            session.out,
-            "These {noun} groups were deleted successfully: {names}{end}"
-        )?;
+        writeln!(session.out, "{}", partial_success(kind, &names))?;
     }
     Ok(Exit::FAILURE)
+}
+
+fn print_success(session: &mut Session, kind: Kind, names: &str) -> io::Result<()> {
+    if session.format() == Format::Json {
+        return Ok(());
+    }
+
+    let noun = kind.noun();
+    let names = session.shown(names);
+    writeln!(
+        session.out,
+        "Deletion of requested {noun} groups ({names}) was successful."
+    )
+}
+
+fn partial_success(kind: Kind, names: &str) -> String {
+    let noun = kind.noun();
+    let end = if kind == Kind::Streams { "." } else { "" };
+    format!("These {noun} groups were deleted successfully: {names}{end}")
 }
 
 /// Dry run: prints the groups that would be deleted.
@@ -273,7 +306,7 @@ pub(crate) async fn preview(
 ) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut deletable = Vec::new();
-    for (id, members) in kind.members(admin, ids).await {
+    for (id, members) in kind.count_members(admin, ids).await {
         match members {
             Ok(0) if session.format() == Format::Json => {
                 deletable.push(json!({"group": id, "change": "deleted", "dryRun": true}));
@@ -283,10 +316,9 @@ pub(crate) async fn preview(
                 writeln!(session.out, "Group '{name}' would be deleted.")?;
             }
             Ok(members) => {
-                exit = Exit::FAILURE;
                 let failure = Failure::new(format!("group '{id}' could not be deleted"))
                     .advise(stop_members_hint(members));
-                session.report(&failure.into());
+                exit = session.report(&failure.into());
             }
             Err(error) => {
                 let failure = explain_error(admin, kind, &id, error).await;
@@ -294,6 +326,7 @@ pub(crate) async fn preview(
             }
         }
     }
+
     if session.format() == Format::Json {
         print_json(session, &deletable)?;
     }

@@ -10,6 +10,7 @@ pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
     else {
         return false;
     };
+
     const SUFFIXES: [&str; 4] = [
         "-changelog",
         "-repartition",
@@ -26,6 +27,7 @@ fn is_foreign_key_join_topic(name: &str) -> bool {
     let Some((join, number)) = numbered() else {
         return false;
     };
+
     let joins = [
         "-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION",
         "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE",

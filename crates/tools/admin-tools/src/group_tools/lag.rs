@@ -15,9 +15,11 @@ impl Lag {
     /// Adds up the lags of partitions. A lag is `None` if it is unknown.
     pub fn sum(lags: impl IntoIterator<Item = Option<i64>>) -> Lag {
         let lags: Vec<Option<i64>> = lags.into_iter().collect();
+
         // After a topic is recreated, the lag may be negative. That must not reduce the sum.
         let known: i64 = lags.iter().flatten().map(|lag| lag.max(&0)).sum();
         let is_partial = lags.is_empty() || lags.iter().any(Option::is_none);
+
         Lag {
             total: (known > 0 || !is_partial).then_some(known),
             is_partial,
@@ -46,18 +48,20 @@ pub fn lag_tone(lag: Option<i64>) -> Tone {
 
 /// Returns a line such as `orders-readers: Stable, lag 12`, or several if it does not fit. The name
 /// is never truncated, because it appears only here.
-pub(crate) fn heading(group: &str, says: &str, width: Option<usize>, color: bool) -> String {
+pub(crate) fn heading(group: &str, summary: &str, width: Option<usize>, color: bool) -> String {
     let width = width.unwrap_or(usize::MAX);
     let name = split_by_width(&printable(group), width.saturating_sub(1));
-    let used = name.last().map_or(0, |last| last.width());
-    let gap = if used + ": ".len() + says.width() > width {
+
+    let last_line_width = name.last().map_or(0, |last| last.width());
+    let gap = if last_line_width + ": ".len() + summary.width() > width {
         "\n  "
     } else {
         " "
     };
+
     let name: Vec<String> = name
         .iter()
         .map(|piece| paint(piece, Tone::Strong, color))
         .collect();
-    format!("{}:{gap}{says}", name.join("\n"))
+    format!("{}:{gap}{summary}", name.join("\n"))
 }

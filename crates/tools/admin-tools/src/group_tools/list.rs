@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
 use ottla_cli::session::Session;
@@ -22,7 +22,17 @@ pub(crate) struct GroupListing {
     pub(crate) state: String,
 }
 
-/// Lists the groups, sorted by name. An unreachable broker is reported and skipped.
+/// Returns a filter for the groups of this kind, and for the states that `--state` names, if any.
+pub(crate) fn filter_by_state(options: &Options, kind: Kind) -> Result<ListGroupsFilter, Usage> {
+    let mut filter = kind.filter();
+    if let Some(text) = options.value("state")?.filter(|text| !text.is_empty()) {
+        filter.states = kind.parse_states(text)?;
+    }
+    Ok(filter)
+}
+
+/// Lists the groups, sorted by name. An unreachable broker is reported and skipped, except in
+/// compatibility mode, where it fails the command.
 pub(crate) async fn groups(
     session: &mut Session,
     admin: &Admin,
@@ -32,17 +42,16 @@ pub(crate) async fn groups(
         .with_progress("Listing groups", admin.list_groups(filter))
         .await
         .map_err(java_exception::wrap_rethrown)?;
+
     let mut exit = Exit::SUCCESS;
     for (broker, error) in listed.errors {
         if session.compat() {
             return Err(java_exception::wrap_rethrown(error));
         }
-        exit = session.report(
-            &Failure::new(format!("cannot query broker {broker}: {error}"))
-                .caused_by(&error)
-                .into(),
-        );
+        let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
+        exit = session.report(&failure.caused_by(&error).into());
     }
+
     let mut groups: Vec<GroupListing> = listed
         .groups
         .into_iter()
@@ -63,32 +72,36 @@ pub(crate) async fn run(
     admin: &Admin,
     kind: Kind,
 ) -> anyhow::Result<Exit> {
-    let mut filter = kind.filter();
-    if let Some(text) = options.value("state")?.filter(|text| !text.is_empty()) {
-        filter.states = kind.parse_states(text)?;
-    }
+    let filter = filter_by_state(options, kind)?;
     let (groups, exit) = groups(session, admin, &filter).await?;
-    match session.format() {
-        Format::Json => print_json(session, &groups)?,
-        Format::Table => list_table(&groups).print(session)?,
-        Format::Plain if options.has("state") => {
-            let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
-            writeln!(session.out, "{}", pad(&[("GROUP", width), ("STATE", 0)]))?;
-            for group in &groups {
-                writeln!(
-                    session.out,
-                    "{}",
-                    pad(&[(&group.group, width), (&group.state, 0)])
-                )?;
-            }
-        }
-        Format::Plain => {
-            for group in &groups {
+
+    let columns = options.has("state").then(|| {
+        let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
+        let line = |group: &str, state: &str| pad(&[(group, width), (state, 0)]) + "\n";
+        let rows: String = groups.iter().map(|it| line(&it.group, &it.state)).collect();
+        line("GROUP", "STATE") + &rows
+    });
+    print(session, &groups, columns)?;
+    Ok(exit)
+}
+
+/// Prints the groups. Plain output is `columns` if it is given, and otherwise only the names.
+pub(crate) fn print(
+    session: &mut Session,
+    groups: &[GroupListing],
+    columns: Option<String>,
+) -> anyhow::Result<()> {
+    match (session.format(), columns) {
+        (Format::Json, _) => print_json(session, &groups)?,
+        (Format::Table, _) => list_table(groups).print(session)?,
+        (Format::Plain, Some(columns)) => session.out.write_all(columns.as_bytes())?,
+        (Format::Plain, None) => {
+            for group in groups {
                 writeln!(session.out, "{}", group.group)?;
             }
         }
     }
-    Ok(exit)
+    Ok(())
 }
 
 pub(crate) fn state_tone(state: &str) -> Tone {
@@ -105,6 +118,7 @@ pub(crate) fn list_table(groups: &[GroupListing]) -> Table {
         text("TYPE").optional(),
         text("STATE"),
     ]);
+
     for group in groups {
         let state = TableCell::with_tone(&group.state, state_tone(&group.state));
         table.row([

@@ -2,6 +2,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod assignment;
+pub(crate) mod columns;
 pub(crate) mod connection;
 pub(crate) mod delete_offsets;
 pub(crate) mod deletion;
@@ -24,7 +25,7 @@ use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter, Results};
+use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter, Results};
 use ottla_wire::common::suggest;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -37,6 +38,7 @@ pub(crate) const TIMEOUT_MS: u64 = 30_000;
 #[error("{0}")]
 struct GroupDeletionError(String);
 
+/// The kind of group that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Groups of either consumer protocol, and groups that only have committed offsets.
@@ -101,6 +103,7 @@ impl Kind {
         if states.iter().all(|state| self.states().contains(state)) {
             return Ok(states);
         }
+
         let valid: Vec<&str> = self.states().iter().map(|state| state.name()).collect();
         Err(Usage(format!(
             "Invalid state list '{text}'. Valid states are: {}",
@@ -109,30 +112,28 @@ impl Kind {
     }
 
     /// Returns how many members each group has.
-    async fn members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
+    async fn count_members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
         match self {
             Kind::Consumer => {
-                count_members(admin.describe_consumer_groups(groups).await, |group| {
-                    group.members.len()
-                })
+                let described = admin.describe_consumer_groups(groups).await;
+                map_results(described, |group| group.members.len())
             }
-            Kind::Share => count_members(admin.describe_share_groups(groups).await, |group| {
-                group.members.len()
-            }),
-            Kind::Streams => count_members(admin.describe_streams_groups(groups).await, |group| {
-                group.members.len()
-            }),
+            Kind::Share => {
+                let described = admin.describe_share_groups(groups).await;
+                map_results(described, |group| group.members.len())
+            }
+            Kind::Streams => {
+                let described = admin.describe_streams_groups(groups).await;
+                map_results(described, |group| group.members.len())
+            }
         }
     }
 }
 
-fn count_members<T>(
-    described: Results<String, T>,
-    members: impl Fn(&T) -> usize,
-) -> Results<String, usize> {
-    described
+fn map_results<T>(results: Results<String, T>, count: fn(T) -> usize) -> Results<String, usize> {
+    results
         .into_iter()
-        .map(|(group, described)| (group, described.map(|it| members(&it))))
+        .map(|(group, result)| (group, result.map(count)))
         .collect()
 }
 
@@ -154,12 +155,13 @@ pub(crate) fn to_exit_code(
                 && !is_kafka_usage_error(kind, &error)
                 && !is_broken_pipe(&error) =>
         {
-            let words = kafka_message(&error);
+            let noun = kind.noun();
+            let message = kafka_message(&error);
             writeln!(
                 session.out,
-                "\nError: Executing {} group command failed due to {words}",
-                kind.noun()
+                "\nError: Executing {noun} group command failed due to {message}"
             )?;
+
             // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
             Ok(exit)
@@ -171,26 +173,28 @@ pub(crate) fn to_exit_code(
 /// Returns whether Kafka's tool prints its usage for this error. Non-numeric and repeated values
 /// are detected only during execution, and only the streams groups tool prints its usage then.
 fn is_kafka_usage_error(kind: Kind, error: &anyhow::Error) -> bool {
-    let late = [
+    const LATE_ERRORS: [&str; 2] = [
         "Cannot parse argument '",
         "Found multiple arguments for option ",
     ];
-    let found_late =
-        |text: &str| kind != Kind::Streams && late.iter().any(|start| text.starts_with(start));
-    error
-        .downcast_ref::<Usage>()
-        .is_some_and(|usage| !found_late(&usage.0))
+
+    let Some(Usage(message)) = error.downcast_ref() else {
+        return false;
+    };
+    kind == Kind::Streams || !LATE_ERRORS.iter().any(|start| message.starts_with(start))
 }
 
 /// Returns the message of the exception that Kafka's tool would have caught.
 fn kafka_message(error: &anyhow::Error) -> String {
-    let connect = error.downcast_ref::<ConnectError>();
-    match connect.and_then(|connect| Some((connect.kafka_exception()?, connect.kafka_message()))) {
-        Some((exception, message)) => format!("{exception}: {message}"),
-        None => java_exception::message(error),
+    if let Some(error) = error.downcast_ref::<ConnectError>()
+        && let Some(exception) = error.kafka_exception()
+    {
+        return format!("{exception}: {}", error.kafka_message());
     }
+    java_exception::message(error)
 }
 
+/// Returns the groups that `--group` or `--all-groups` selects, sorted.
 pub(crate) async fn group_ids(
     session: &Session,
     options: &Options,
@@ -218,20 +222,24 @@ pub(crate) async fn selected_group_ids(
         ids.dedup();
         return Ok(ids);
     }
+
+    let groups = list_all(admin, kind).await?;
+    let mut ids: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
+    ids.shared_sort();
+    Ok(ids)
+}
+
+/// Lists the groups of one kind, and fails if any broker does not answer.
+async fn list_all(admin: &Admin, kind: Kind) -> anyhow::Result<Vec<GroupListing>> {
     let listed = admin
         .list_groups(&kind.filter())
         .await
         .map_err(java_exception::wrap_rethrown)?;
-    if let Some((_, error)) = listed.errors.into_iter().next() {
-        return Err(java_exception::wrap_rethrown(error));
+
+    match listed.errors.into_iter().next() {
+        Some((_, error)) => Err(java_exception::wrap_rethrown(error)),
+        None => Ok(listed.groups),
     }
-    let mut ids: Vec<String> = listed
-        .groups
-        .into_iter()
-        .map(|group| group.group_id)
-        .collect();
-    ids.shared_sort();
-    Ok(ids)
 }
 
 /// Returns advice for a group whose offsets cannot be changed while it has members.
@@ -251,51 +259,56 @@ pub(crate) async fn explain_error(
     id: &str,
     error: ClientError,
 ) -> anyhow::Error {
-    if error.is(ErrorCode::NonEmptyGroup) {
-        let members = kind
-            .members(admin, &[id.to_owned()])
-            .await
-            .remove(id)
-            .and_then(Result::ok)
-            .unwrap_or(0);
-        return Failure::new(format!("group '{id}' is not empty"))
+    let failure = if error.is(ErrorCode::NonEmptyGroup) {
+        let mut counts = kind.count_members(admin, &[id.to_owned()]).await;
+        let members = counts.remove(id).and_then(Result::ok).unwrap_or(0);
+        Failure::new(format!("group '{id}' is not empty"))
             .caused_by(&error)
             .advise(stop_members_hint(members))
-            .into();
-    }
-    if !error.is(ErrorCode::GroupIdNotFound) {
-        return Failure::new(format!("group '{id}': {error}"))
-            .caused_by(&error)
-            .into();
-    }
+    } else if error.is(ErrorCode::GroupIdNotFound) {
+        explain_missing_group(admin, kind, id, &error).await
+    } else {
+        Failure::new(format!("group '{id}': {error}")).caused_by(&error)
+    };
+    failure.into()
+}
+
+async fn explain_missing_group(
+    admin: &Admin,
+    kind: Kind,
+    id: &str,
+    error: &ClientError,
+) -> Failure {
     let listed = admin
         .list_groups(&ListGroupsFilter::default())
         .await
         .unwrap_or_default()
         .groups;
-    if let Some(other) = listed.iter().find(|group| group.group_id == id) {
-        let (noun, tool) = match other.type_ {
+
+    if let Some(group) = listed.iter().find(|group| group.group_id == id) {
+        let (noun, tool) = match group.type_ {
             Some(GroupType::Share) => ("share", "kafka-share-groups"),
             Some(GroupType::Streams) => ("streams", "kafka-streams-groups"),
             _ => ("consumer", "kafka-consumer-groups"),
         };
         if noun != kind.noun() {
             return Failure::new(format!("group '{id}' is a {noun} group"))
-                .advise(format!("use {tool}"))
-                .into();
+                .advise(format!("use {tool}"));
         }
     }
-    let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(&error);
+
     let filter = kind.filter();
     let same_kind = listed.iter().filter(|group| {
-        let by_type = group
+        let has_type = group
             .type_
             .is_none_or(|type_| filter.types.contains(&type_));
-        by_type && (filter.protocols.is_empty() || filter.protocols.contains(&group.protocol))
+        has_type && (filter.protocols.is_empty() || filter.protocols.contains(&group.protocol))
     });
+
+    let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(error);
     match suggest::closest(id, same_kind.map(|group| group.group_id.as_str())) {
-        Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
-        None => failure.into(),
+        Some(closest) => failure.advise(format!("did you mean '{closest}'?")),
+        None => failure,
     }
 }
 
@@ -308,7 +321,9 @@ pub(crate) async fn collect_descriptions<T>(
     results: Results<String, T>,
 ) -> anyhow::Result<(Vec<T>, Exit)> {
     let is_single = results.len() == 1;
-    let (mut groups, mut exit) = (Vec::new(), Exit::SUCCESS);
+    let mut groups = Vec::new();
+    let mut exit = Exit::SUCCESS;
+
     for (id, result) in results {
         match result {
             Ok(group) => groups.push(group),
@@ -322,5 +337,6 @@ pub(crate) async fn collect_descriptions<T>(
             }
         }
     }
+
     Ok((groups, exit))
 }

@@ -31,13 +31,12 @@ pub fn require_all_offsets(
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
         listed => listed.with_context(unreadable)?,
     };
+
     let mut offsets = Offsets::new();
     for (partition, committed) in listed {
-        offsets.extend(
-            committed
-                .with_context(unreadable)?
-                .map(|committed| (partition, committed)),
-        );
+        if let Some(committed) = committed.with_context(unreadable)? {
+            offsets.insert(partition, committed);
+        }
     }
     Ok(offsets)
 }
@@ -53,27 +52,24 @@ pub async fn offsets(
 ) -> anyhow::Result<Offsets> {
     let mut offsets = all_offsets(admin, group).await?;
     if offsets.is_empty() {
-        return Err(
-            match admin
-                .describe_consumer_groups(&[group.to_owned()])
-                .await
-                .remove(group)
-            {
-                Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
-                _ => Failure::new(format!("group '{group}' has no offsets")).into(),
-            },
-        );
+        let mut described = admin.describe_consumer_groups(&[group.to_owned()]).await;
+        return Err(match described.remove(group) {
+            Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
+            _ => Failure::new(format!("group '{group}' has no offsets")).into(),
+        });
     }
+
     if !topics.is_empty() {
         let named = named_partitions(session, options, admin, topics).await?;
         offsets.retain(|partition, _| named.contains(partition));
+
         let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);
-        if let Some(lacking) = named.iter().find(|partition| !has_topic(&partition.topic)) {
-            return Err(Failure::new(format!(
+        if let Some(missing) = named.iter().find(|partition| !has_topic(&partition.topic)) {
+            let message = format!(
                 "group '{group}' has no offsets for topic '{}'",
-                lacking.topic
-            ))
-            .into());
+                missing.topic
+            );
+            return Err(Failure::new(message).into());
         }
     }
     Ok(offsets)

@@ -25,7 +25,6 @@ pub(super) async fn look_up(
     topics: &[&str],
 ) -> anyhow::Result<(BTreeSet<TopicPartition>, Vec<(String, ClientError)>)> {
     let mut partitions = BTreeSet::new();
-    let mut errors = Vec::new();
     let mut whole_topics = Vec::new();
     for topic in topics {
         if topic.contains(':') {
@@ -34,19 +33,19 @@ pub(super) async fn look_up(
             whole_topics.push((*topic).to_owned());
         }
     }
+
+    let mut errors = Vec::new();
     for (topic, description) in admin.describe_topics(&whole_topics).await {
         match description {
             Ok(description) => {
-                partitions.extend(
-                    description
-                        .partitions
-                        .iter()
-                        .map(|it| TopicPartition::new(topic.clone(), it.partition)),
-                );
+                for info in description.partitions {
+                    partitions.insert(TopicPartition::new(topic.clone(), info.partition));
+                }
             }
             Err(error) => errors.push((topic, error)),
         }
     }
+
     Ok((partitions, errors))
 }
 
@@ -71,30 +70,35 @@ pub async fn no_such_topic(
     topic: &str,
     error: ClientError,
 ) -> anyhow::Error {
-    if !session.compat() && error.is(ErrorCode::InvalidTopicException) {
+    if session.compat() {
+        return java_exception::wrap_cause(error);
+    }
+    if error.is(ErrorCode::InvalidTopicException) {
         let failure = Failure::new(format!("{topic:?} cannot be the name of a topic"));
         return failure
             .advise("names consist of letters, digits, '.', '_' and '-'")
             .into();
     }
-    if session.compat() || !error.is(ErrorCode::UnknownTopicOrPartition) {
+    if !error.is(ErrorCode::UnknownTopicOrPartition) {
         return java_exception::wrap_cause(error);
     }
+
     let failure = Failure::new(format!("topic '{topic}' does not exist"))
         .with_code(ErrorCode::UnknownTopicOrPartition);
     let known = admin.list_topics().await.unwrap_or_default();
     match suggest::closest(topic, known.iter().map(|listing| listing.name.as_str())) {
-        Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
+        Some(closest) => failure.advise(format!("did you mean '{closest}'?")).into(),
         None => failure.into(),
     }
 }
 
-fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> String {
-    partitions
-        .into_iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(",")
+/// Returns the topics of these partitions, sorted and without duplicates.
+fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+    let topics: BTreeSet<&str> = partitions
+        .iter()
+        .map(|partition| partition.topic.as_str())
+        .collect_set();
+    topics.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns an error if one of the partitions does not exist. Topics that cannot be described are
@@ -104,20 +108,15 @@ pub(crate) async fn check_existence(
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
 ) -> anyhow::Result<()> {
-    let topics: BTreeSet<String> = partitions
-        .iter()
-        .map(|partition| partition.topic.clone())
-        .collect_set();
-    let described = admin
-        .describe_topics(&topics.into_iter().collect::<Vec<_>>())
-        .await;
+    let described = admin.describe_topics(&topic_names(partitions)).await;
+
     for partition in partitions {
         match described.get(&partition.topic) {
-            Some(Ok(topic))
-                if !usize::try_from(partition.partition)
-                    .is_ok_and(|number| number < topic.partitions.len()) =>
-            {
-                return Err(no_such_partition(partition, topic.partitions.len()).into());
+            Some(Ok(topic)) => {
+                let count = topic.partitions.len();
+                if !usize::try_from(partition.partition).is_ok_and(|number| number < count) {
+                    return Err(no_such_partition(partition, count).into());
+                }
             }
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 return Err(no_such_topic(session, admin, &partition.topic, error.clone()).await);
@@ -148,59 +147,54 @@ pub async fn check_partitions(
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
 ) -> anyhow::Result<()> {
-    let topics: BTreeSet<&str> = partitions
-        .iter()
-        .map(|partition| partition.topic.as_str())
-        .collect_set();
-    let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
     let mut existing = BTreeSet::new();
     let mut leaderless = BTreeSet::new();
     let mut counts = BTreeMap::new();
-    for (topic, description) in admin.describe_topics(&topics).await {
-        match description {
-            Ok(description) => {
-                counts.insert(topic.clone(), description.partitions.len());
-                for it in description.partitions {
-                    let partition = TopicPartition::new(topic.clone(), it.partition);
-                    if it.leader.is_none() {
-                        leaderless.insert(partition.clone());
-                    }
-                    existing.insert(partition);
-                }
-            }
+
+    for (topic, description) in admin.describe_topics(&topic_names(partitions)).await {
+        let description = match description {
+            Ok(description) => description,
             Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
             Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
+        };
+
+        counts.insert(topic.clone(), description.partitions.len());
+        for info in description.partitions {
+            let partition = TopicPartition::new(topic.clone(), info.partition);
+            if info.leader.is_none() {
+                leaderless.insert(partition.clone());
+            }
+            existing.insert(partition);
         }
     }
-    let fail = |code, text: String| {
-        Err(java_exception::wrap_cause(
-            ApiError::new(code, Some(text)).into(),
-        ))
-    };
+
     let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
-    if let (Some(first), false) = (missing.first(), session.compat()) {
-        return Err(
-            no_such_partition(first, counts.get(&first.topic).copied().unwrap_or(0)).into(),
-        );
+    if let Some(first) = missing.first() {
+        if session.compat() {
+            return Err(kafka_error(
+                ErrorCode::UnknownTopicOrPartition,
+                &missing,
+                "do not exist",
+            ));
+        }
+        let count = counts.get(&first.topic).copied().unwrap_or(0);
+        return Err(no_such_partition(first, count).into());
     }
-    if !missing.is_empty() {
-        return fail(
-            ErrorCode::UnknownTopicOrPartition,
-            format!(
-                "The partitions \"{}\" do not exist",
-                join_partitions(missing)
-            ),
-        );
-    }
+
     let leaderless: Vec<&TopicPartition> = partitions.intersection(&leaderless).collect();
     if !leaderless.is_empty() {
-        return fail(
+        return Err(kafka_error(
             ErrorCode::LeaderNotAvailable,
-            format!(
-                "The partitions \"{}\" have no leader",
-                join_partitions(leaderless)
-            ),
-        );
+            &leaderless,
+            "have no leader",
+        ));
     }
     Ok(())
+}
+
+/// Returns the error with which Kafka's tools reject these partitions.
+fn kafka_error(code: ErrorCode, partitions: &[&TopicPartition], problem: &str) -> anyhow::Error {
+    let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
+    let text = format!("The partitions \"{}\" {problem}", names.join(","));
+    java_exception::wrap_cause(ApiError::new(code, Some(text)).into())
 }

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::exit::{Failure, excerpt};
+use ottla_wire::common::escape::unescape_csv_cell;
 use ottla_wire::common::text;
 use ottla_wire::common::topic_partition::TopicPartition;
 
@@ -19,13 +20,14 @@ use super::resets::NewOffsets;
 pub(crate) type Plan = BTreeMap<String, NewOffsets>;
 
 /// Reads a reset plan. If `groups` (from `--group`) has one entry, rows may omit the group.
-pub(crate) fn read(path: &str, groups: &[&str], kafkas_way: bool) -> Result<Plan, Failure> {
-    if kafkas_way {
+pub(crate) fn read(path: &str, groups: &[&str], like_kafka: bool) -> Result<Plan, Failure> {
+    if like_kafka {
         let text = std::fs::read_to_string(path).map_err(|_| {
             Failure::new(format!("java.io.IOException: Unable to read file {path}"))
         })?;
         return parse_as_kafka(&text, groups, path);
     }
+
     let bytes = std::fs::read(path)
         .map_err(|error| Failure::new(format!("cannot read {path}: {error}")))?;
     parse(&text::decode(&bytes), groups, path)
@@ -36,80 +38,63 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         return Err(Failure::new(format!("{path} is not a text file"))
             .advise("export it from the spreadsheet as CSV"));
     }
+
     let mut lines = text::lines(text).enumerate().peekable();
     // Skip PowerShell's `#TYPE` line and Excel's `sep=` line.
     lines.next_if(|(_, line)| line.starts_with("#TYPE "));
-    let noted = lines
+    let separator = lines
         .next_if(|(_, line)| line.starts_with("sep="))
-        .and_then(|(_, line)| line.chars().nth(4));
-    let separator = noted.unwrap_or_else(|| find_separator(text));
+        .and_then(|(_, line)| line.chars().nth(4))
+        .unwrap_or_else(|| find_separator(text));
+
     let mut plan = Plan::new();
     let mut columns: Option<Columns> = None;
-    for (at, line) in lines {
+    for (index, line) in lines {
+        let number = index + 1;
         let malformed = |cause: String| {
             let message = format!(
-                "{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}",
-                at + 1,
+                "{path}, line {number}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}",
                 excerpt(line.trim())
             );
             Failure::new(message).advise(excerpt(cause))
         };
+
         let Some(mut fields) = split_fields(line, separator) else {
             return Err(malformed("a quote is not closed".to_owned()));
         };
+        // `cells` still counts the empty cells at the end of the row.
         let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
         let fields: Vec<String> = fields
             .iter()
-            .map(|field| ottla_wire::common::escape::unescape_csv_cell(field))
+            .map(|field| unescape_csv_cell(field))
             .collect();
         if fields.is_empty() {
             continue;
         }
+
+        // The first row determines the columns, by its names or by its length.
         if columns.is_none() && is_header_row(&fields) {
             columns = Some(Columns::from_header(&fields, cells).map_err(malformed)?);
             continue;
         }
         let columns = match &columns {
             Some(columns) => columns,
-            None => &*columns.insert(
-                Columns::from_count(fields.len())
-                    .ok_or_else(|| malformed(column_count_error(&fields, groups)))?,
-            ),
-        };
-        columns.check(&fields, cells).map_err(malformed)?;
-        let group = match (columns.group, groups) {
-            (Some(column), _) => fields[column].as_str(),
-            (None, [group]) => *group,
-            (None, _) => {
-                return Err(malformed(
-                    "the group is missing: a reset of several groups needs it in front".to_owned(),
-                ));
+            None => {
+                let guessed = Columns::from_count(fields.len())
+                    .ok_or_else(|| malformed(column_count_error(&fields, groups)))?;
+                columns.insert(guessed)
             }
         };
-        let (topic, number, offset) = (
-            &fields[columns.topic],
-            &fields[columns.partition],
-            &fields[columns.offset],
-        );
-        let partition = match number.parse::<i32>() {
-            Ok(number) if number >= 0 => TopicPartition::new(topic.as_str(), number),
-            _ => return Err(malformed(format!("'{number}' is not a partition's number"))),
-        };
-        let offset = offset
-            .parse::<i64>()
-            .ok()
-            .filter(|it| *it >= 0)
-            .ok_or_else(|| malformed(format!("'{offset}' is not an offset")))?;
-        if plan
-            .entry(group.to_owned())
-            .or_default()
-            .insert(partition.clone(), offset)
-            .is_some_and(|earlier| earlier != offset)
-        {
+
+        columns.check(&fields, cells).map_err(malformed)?;
+        let (group, partition, offset) = columns.parse_row(&fields, groups).map_err(malformed)?;
+
+        let offsets = plan.entry(group.to_owned()).or_default();
+        let earlier = offsets.insert(partition.clone(), offset);
+        if earlier.is_some_and(|earlier| earlier != offset) {
             let failure = Failure::new(format!(
-                "{path}, line {}: a second offset for {}",
-                at + 1,
+                "{path}, line {number}: a second offset for {}",
                 excerpt(partition.to_string())
             ));
             return Err(failure.advise("keep only the row with the intended offset"));
@@ -146,70 +131,44 @@ impl Columns {
             .iter()
             .map(|name| name.to_lowercase().replace(['-', '_', ' '], ""))
             .collect();
-        let find = |word: &str| {
-            let containing: Vec<usize> = (0..names.len())
-                .filter(|at| names[*at].contains(word))
-                .collect();
-            let named = |name: &str| {
-                containing
-                    .iter()
-                    .copied()
-                    .filter(|at| names[*at] == name)
-                    .collect::<Vec<_>>()
-            };
-            let best = [
-                named(&format!("new{word}")),
-                named(word),
-                containing.clone(),
-            ]
-            .into_iter()
-            .find(|found| !found.is_empty());
-            match best.as_deref() {
-                None => Ok(None),
-                Some([only]) => Ok(Some(*only)),
-                Some(_) => Err(format!(
-                    "several columns could be the {word}; name one of them {}",
-                    word.to_uppercase()
-                )),
-            }
-        };
-        let (group, topic) = (find("group")?, find("topic")?);
-        let (Some(topic), Some(partition), Some(offset)) =
-            (topic, find("partition")?, find("offset")?)
-        else {
-            let usual = Columns::from_count(names.len()).filter(|it| {
+        let group = find_column(&names, "group")?;
+        let topic = find_column(&names, "topic")?;
+        let partition = find_column(&names, "partition")?;
+        let offset = find_column(&names, "offset")?;
+
+        let (Some(topic), Some(partition), Some(offset)) = (topic, partition, offset) else {
+            // Fall back to the layout of `--export` if the other names fit it.
+            let exported = Columns::from_count(names.len()).filter(|it| {
                 names[it.partition].contains("partition") && names[it.offset].contains("offset")
             });
-            return usual.ok_or_else(|| "no column is called TOPIC".to_owned());
+            return exported.ok_or_else(|| "no column is called TOPIC".to_owned());
         };
+
         // With four columns, treat the first as the group regardless of its header.
-        let group =
-            group.or((names.len() == 4 && (topic, partition, offset) == (1, 2, 3)).then_some(0));
-        let has_others = names.len() > 3 + usize::from(group.is_some());
+        let has_export_layout = names.len() == 4 && (topic, partition, offset) == (1, 2, 3);
+        let group = group.or(has_export_layout.then_some(0));
+        let has_other_columns = names.len() > 3 + usize::from(group.is_some());
         Ok(Columns {
             group,
             topic,
             partition,
             offset,
-            cells: has_others.then_some(cells),
+            cells: has_other_columns.then_some(cells),
         })
     }
 
     /// Validates the length of a row. `cells` includes trailing empty cells.
     fn check(&self, fields: &[String], cells: usize) -> Result<(), String> {
-        let needed = self
-            .group
-            .unwrap_or(0)
-            .max(self.topic)
-            .max(self.partition)
-            .max(self.offset)
-            + 1;
-        let (count, expected) = self
-            .cells
-            .map_or((fields.len(), needed), |expected| (cells, expected));
+        let last_used = self.topic.max(self.partition).max(self.offset);
+        let needed = last_used.max(self.group.unwrap_or(0)) + 1;
+        let (count, expected) = match self.cells {
+            Some(expected) => (cells, expected),
+            None => (fields.len(), needed),
+        };
         if count == expected && fields.len() >= needed {
             return Ok(());
         }
+
         let advice = if count.min(expected) < 3 {
             ""
         } else {
@@ -222,6 +181,63 @@ impl Columns {
                 format!("the file begins with {expected} columns, and this row has {count}{advice}")
             }
         })
+    }
+
+    /// Returns the group, partition and offset of a row that has passed [`Columns::check`].
+    fn parse_row<'a>(
+        &self,
+        fields: &'a [String],
+        groups: &[&'a str],
+    ) -> Result<(&'a str, TopicPartition, i64), String> {
+        let group = match (self.group, groups) {
+            (Some(column), _) => fields[column].as_str(),
+            (None, [group]) => *group,
+            (None, _) => {
+                return Err(
+                    "the group is missing: a reset of several groups needs it in front".to_owned(),
+                );
+            }
+        };
+
+        let number = &fields[self.partition];
+        let Ok(partition @ 0..) = number.parse::<i32>() else {
+            return Err(format!("'{number}' is not a partition's number"));
+        };
+        let number = &fields[self.offset];
+        let Ok(offset @ 0..) = number.parse::<i64>() else {
+            return Err(format!("'{number}' is not an offset"));
+        };
+
+        Ok((
+            group,
+            TopicPartition::new(fields[self.topic].as_str(), partition),
+            offset,
+        ))
+    }
+}
+
+/// Finds the column for a word such as `offset`. It prefers the name `newoffset`, then `offset`,
+/// then any name that contains the word.
+fn find_column(names: &[String], word: &str) -> Result<Option<usize>, String> {
+    let columns_where = |matches: &dyn Fn(&str) -> bool| -> Vec<usize> {
+        (0..names.len())
+            .filter(|&column| matches(&names[column]))
+            .collect()
+    };
+    let candidates = [
+        columns_where(&|name| name.strip_prefix("new") == Some(word)),
+        columns_where(&|name| name == word),
+        columns_where(&|name| name.contains(word)),
+    ];
+
+    let best = candidates.into_iter().find(|columns| !columns.is_empty());
+    match best.as_deref() {
+        None => Ok(None),
+        Some([only]) => Ok(Some(*only)),
+        Some(_) => Err(format!(
+            "several columns could be the {word}; name one of them {}",
+            word.to_uppercase()
+        )),
     }
 }
 
@@ -248,18 +264,17 @@ fn is_header_row(fields: &[String]) -> bool {
 /// languages where the comma is the decimal separator.
 fn find_separator(text: &str) -> char {
     const SEPARATORS: [char; 3] = [',', ';', '\t'];
-    let count =
-        |line: &str, separator| split_fields(line, separator).map_or(0, |fields| fields.len());
-    text::lines(text)
-        .filter(|line| line.contains(SEPARATORS))
-        .map(|line| {
-            SEPARATORS
-                .into_iter()
-                .rev()
-                .max_by_key(|&separator| count(line, separator))
-                .unwrap_or(',')
-        })
-        .next()
+
+    let Some(line) = text::lines(text).find(|line| line.contains(SEPARATORS)) else {
+        return ',';
+    };
+
+    // `max_by_key` returns the last maximum, so reversing makes the earlier separator win a tie.
+    let field_count = |&separator: &char| split_fields(line, separator).map_or(0, |it| it.len());
+    SEPARATORS
+        .into_iter()
+        .rev()
+        .max_by_key(field_count)
         .unwrap_or(',')
 }
 
@@ -277,14 +292,17 @@ fn split_fields(line: &str, separator: char) -> Option<Vec<String>> {
             _ => field.push(character),
         }
     }
+
+    if is_quoted {
+        return None;
+    }
+
     // Concatenated files may have a byte order mark in the middle.
-    let blank = |character: char| character.is_whitespace() || character == '\u{feff}';
-    (!is_quoted).then(|| {
-        fields
-            .iter()
-            .map(|field| field.trim_matches(blank).to_owned())
-            .collect()
-    })
+    let is_blank = |character: char| character.is_whitespace() || character == '\u{feff}';
+    let trimmed = fields
+        .iter()
+        .map(|field| field.trim_matches(is_blank).to_owned());
+    Some(trimmed.collect())
 }
 
 /// Parses rows as Kafka's tool does, which reads missing columns as 0.
@@ -292,17 +310,18 @@ fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failu
     let mut plan = Plan::new();
     // The first row decides whether all rows begin with a group.
     let mut has_groups = None;
-    for (at, line) in text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| !line.trim().is_empty())
-    {
+
+    for (index, line) in text.lines().enumerate() {
+        if line.trim().is_empty() {
+            continue;
+        }
         let malformed = || {
             Failure::new(format!(
                 "{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {line}",
-                at + 1
+                index + 1
             ))
         };
+
         let fields = split_fields(line, ',').ok_or_else(malformed)?;
         let has_groups = *has_groups.get_or_insert(fields.len() > 3);
         let (group, row) = match groups {
@@ -312,8 +331,9 @@ fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failu
         if row.iter().skip(3).any(|field| !field.is_empty()) {
             return Err(malformed());
         }
-        let number = |at: usize| {
-            row.get(at)
+
+        let number = |column: usize| {
+            row.get(column)
                 .map_or(Ok(0), |text| text.parse::<i64>())
                 .map_err(|_| malformed())
         };

@@ -18,6 +18,14 @@ pub(crate) fn all() -> [Arg; 9] {
     ]
 }
 
+/// Defines `--dry-run` and `--execute` for the share and streams groups tools.
+pub(crate) fn dry_run_and_execute() -> [Arg; 2] {
+    [
+        flag("dry-run", "Preview the changes without applying them"),
+        flag("execute", "Apply the reset"),
+    ]
+}
+
 pub(crate) fn export() -> Arg {
     flag("export", "Print the new offsets as CSV for --from-file")
 }

@@ -34,15 +34,13 @@ pub(crate) fn should_print_summary(session: &Session, options: &Options) -> bool
 pub(crate) struct OldOffsets(Offsets);
 
 impl OldOffsets {
+    /// Records the committed offsets of the partitions that get a new one.
     pub(crate) fn record(&mut self, group: &str, committed: CommittedOffsets, new: &NewOffsets) {
         let old = committed
             .into_iter()
-            .filter(|(partition, _)| new.contains_key(partition));
-        self.0.insert(
-            group.to_owned(),
-            old.filter_map(|(partition, it)| Some((partition, it?.offset)))
-                .collect_map(),
-        );
+            .filter(|(partition, _)| new.contains_key(partition))
+            .filter_map(|(partition, committed)| Some((partition, committed?.offset)));
+        self.0.insert(group.to_owned(), old.collect_map());
     }
 
     /// Prints the new offsets. `plain` formats them like Kafka's tool.
@@ -55,8 +53,8 @@ impl OldOffsets {
     ) -> anyhow::Result<()> {
         match session.format() {
             _ if options.has("export") => {
-                let csv =
-                    resets::reset_csv(new, options.values("group").len() == 1, session.compat());
+                let is_single_group = options.values("group").len() == 1;
+                let csv = resets::reset_csv(new, is_single_group, session.compat());
                 session.out.write_all(csv.as_bytes())?;
             }
             Format::Json => print_json(session, &resets::reset_rows(new))?,
@@ -78,9 +76,10 @@ impl OldOffsets {
             number("NEW-OFFSET").or("NEW"),
             number("CHANGE").optional(),
         ]);
+
         for (group, offsets) in new {
-            for (it, offset) in offsets {
-                let old = self.0.get(group).and_then(|old| old.get(it));
+            for (partition, offset) in offsets {
+                let old = self.0.get(group).and_then(|old| old.get(partition));
                 let change = old.map(|old| {
                     if old == offset {
                         "0".to_owned()
@@ -88,14 +87,13 @@ impl OldOffsets {
                         format!("{:+}", offset.saturating_sub(*old))
                     }
                 });
-                let (old, change) = (or_dash(&old).into(), or_dash(&change).into());
                 table.row([
                     TableCell::from(group),
-                    (&it.topic).into(),
-                    it.partition.into(),
-                    old,
+                    (&partition.topic).into(),
+                    partition.partition.into(),
+                    or_dash(&old).into(),
                     offset.into(),
-                    change,
+                    or_dash(&change).into(),
                 ]);
             }
         }
@@ -112,40 +110,27 @@ impl OldOffsets {
     ) {
         self.0
             .retain(|group, old| !old.is_empty() && new.contains_key(group));
-        let moves = |(group, old): (&String, &NewOffsets)| -> Vec<i64> {
-            old.iter()
-                .filter_map(|(partition, old)| {
-                    Some(new.get(group)?.get(partition)?.saturating_sub(*old))
-                })
-                .collect()
-        };
-        let moves: Vec<i64> = self.0.iter().flat_map(moves).collect();
-        let total = |sign: i64| {
-            moves
-                .iter()
-                .filter(|by| by.signum() == sign)
-                .map(|by| by.unsigned_abs())
-                .fold(0, u64::saturating_add)
-        };
-        let effects = [(total(1), "skips"), (total(-1), "replays")]
-            .into_iter()
-            .filter(|(count, _)| *count > 0);
-        let effects: Vec<String> = effects
-            .map(|(count, verb)| format!("{verb} up to {}", pluralize_with_commas(count, "record")))
-            .collect();
+
+        let shifts = self.shifts(new);
+        let effects = describe_effects(&shifts);
         if effects.is_empty() || session.quiet() {
             return;
         }
         session.warn(format_args!("this reset {}", effects.join(" and ")));
+
         if !can_undo {
             return;
         }
-        if let added @ 1.. = new.values().map(BTreeMap::len).sum::<usize>() - moves.len() {
+
+        let partitions: usize = new.values().map(BTreeMap::len).sum();
+        let added = partitions - shifts.len();
+        if added > 0 {
             session.warn(format_args!(
                 "{} had no previous offset, so an undo keeps the new offset",
                 pluralize(added, "partition")
             ));
         }
+
         match self.undo_command(session, options) {
             Ok(command) => session.warn(format_args!("to undo it, run: {command}")),
             Err(error) => session.warn(format_args!(
@@ -154,29 +139,64 @@ impl OldOffsets {
         }
     }
 
+    /// Returns how far the offset moves in each partition that had one.
+    fn shifts(&self, new: &Offsets) -> Vec<i64> {
+        let mut shifts = Vec::new();
+        for (group, old_offsets) in &self.0 {
+            for (partition, old) in old_offsets {
+                if let Some(offset) = new.get(group).and_then(|offsets| offsets.get(partition)) {
+                    shifts.push(offset.saturating_sub(*old));
+                }
+            }
+        }
+        shifts
+    }
+
+    /// Saves the old offsets in a temporary file, and returns the command that restores them.
     fn undo_command(&self, session: &Session, options: &Options) -> std::io::Result<String> {
+        let is_for_all = options.has("all-groups");
+        let csv = resets::reset_csv(&self.0, self.0.len() == 1 && !is_for_all, false);
         let mut file = tempfile::Builder::new()
             .prefix("ottla-offsets-")
             .suffix(".csv")
             .tempfile()?;
-        let is_for_all = options.has("all-groups");
-        file.write_all(
-            resets::reset_csv(&self.0, self.0.len() == 1 && !is_for_all, false).as_bytes(),
-        )?;
-        let path = file.keep()?.1;
+        file.write_all(csv.as_bytes())?;
+        let (_, path) = file.keep()?;
+
+        let flag = |name: &str, value: &str| format!("--{name}={}", shell_word(value));
         let mut words = vec![session.program().to_owned()];
-        words.extend((!options.is_short()).then(|| "--reset-offsets".to_owned()));
-        words.extend(is_for_all.then(|| "--all-groups".to_owned()));
-        let groups = self
-            .0
-            .keys()
-            .filter(|_| !is_for_all)
-            .map(|group| ("group", group.as_str()));
-        let path = path.to_string_lossy();
-        let flags = groups
-            .chain([("from-file", &*path)])
-            .chain(options.occurrences(&CONNECTION_FLAGS));
-        words.extend(flags.map(|(flag, value)| format!("--{flag}={}", shell_word(value))));
+        if !options.is_short() {
+            words.push("--reset-offsets".to_owned());
+        }
+        if is_for_all {
+            words.push("--all-groups".to_owned());
+        } else {
+            words.extend(self.0.keys().map(|group| flag("group", group)));
+        }
+
+        words.push(flag("from-file", &path.to_string_lossy()));
+        for (name, value) in options.occurrences(&CONNECTION_FLAGS) {
+            words.push(flag(name, value));
+        }
         Ok(words.join(" ") + " --execute")
     }
+}
+
+/// Returns phrases such as `skips up to 1,200 records`, one for each direction that offsets move.
+fn describe_effects(shifts: &[i64]) -> Vec<String> {
+    let mut effects = Vec::new();
+    for (sign, verb) in [(1, "skips"), (-1, "replays")] {
+        let records = shifts
+            .iter()
+            .filter(|shift| shift.signum() == sign)
+            .map(|shift| shift.unsigned_abs())
+            .fold(0, u64::saturating_add);
+        if records > 0 {
+            effects.push(format!(
+                "{verb} up to {}",
+                pluralize_with_commas(records, "record")
+            ));
+        }
+    }
+    effects
 }

@@ -12,21 +12,21 @@ use serde::Serialize;
 
 pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
 
+/// Formats a reset as Kafka's tools do, with a newline before each row and at the end.
 pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
+    let partitions = groups.values().flat_map(BTreeMap::keys);
     let group_width = max_width(groups.keys().map(String::as_str), 15);
-    let topic_width = max_width(
-        groups
-            .values()
-            .flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())),
-        15,
-    );
+    let topic_width = max_width(partitions.map(|partition| partition.topic.as_str()), 15);
+    reset_columns(groups, [group_width, topic_width, 10, 0])
+}
+
+/// Does the same as [`reset_plain`] with these column widths.
+pub(crate) fn reset_columns(groups: &BTreeMap<String, NewOffsets>, widths: [usize; 4]) -> String {
     let line = |cells: [&str; 4]| {
-        let widths = [group_width, topic_width, 10, 0];
-        format!(
-            "\n{}",
-            pad(&cells.into_iter().zip(widths).collect::<Vec<_>>())
-        )
+        let columns: Vec<_> = cells.into_iter().zip(widths).collect();
+        format!("\n{}", pad(&columns))
     };
+
     let mut lines = String::new();
     if !groups.is_empty() {
         lines.push_str(&line(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"]));
@@ -57,18 +57,15 @@ pub(crate) fn reset_csv(
     } else {
         escape_csv
     };
+
     let mut lines = String::new();
     for (group, offsets) in groups {
         for (partition, offset) in offsets {
             if !single_group {
                 let _ = write!(lines, "{},", field(group));
             }
-            let _ = writeln!(
-                lines,
-                "{},{},{offset}",
-                field(&partition.topic),
-                partition.partition
-            );
+            let topic = field(&partition.topic);
+            let _ = writeln!(lines, "{topic},{},{offset}", partition.partition);
         }
     }
     lines.push('\n');
@@ -88,9 +85,8 @@ fn escape_csv(name: &str) -> String {
 
 /// Escapes a name as Jackson's CSV writer does, which always quotes long names.
 fn escape_csv_like_kafka(name: &str) -> String {
-    if name.encode_utf16().count() > 24
-        || name.contains(|character| character <= ',' || character == '\\')
-    {
+    let is_long = name.encode_utf16().count() > 24;
+    if is_long || name.contains(|character| character <= ',' || character == '\\') {
         quoted(name)
     } else {
         name.to_owned()
@@ -111,19 +107,16 @@ pub(crate) struct ResetRow<'a> {
 }
 
 pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<'_>> {
-    groups
-        .iter()
-        .flat_map(|(group, offsets)| {
-            offsets
-                .iter()
-                .map(move |(partition, &new_offset)| ResetRow {
-                    group,
-                    topic: &partition.topic,
-                    partition: partition.partition,
-                    new_offset,
-                })
-        })
-        .collect()
+    let mut rows = Vec::new();
+    for (group, offsets) in groups {
+        rows.extend(offsets.iter().map(|(partition, &new_offset)| ResetRow {
+            group,
+            topic: &partition.topic,
+            partition: partition.partition,
+            new_offset,
+        }));
+    }
+    rows
 }
 
 pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
@@ -133,6 +126,7 @@ pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
         number("PARTITION").or("PART"),
         number("NEW-OFFSET"),
     ]);
+
     for row in reset_rows(groups) {
         table.row([
             TableCell::from(row.group),

@@ -10,9 +10,7 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, time};
 use ottla_client::ApiError;
-use ottla_client::admin::{
-    Admin, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetAndMetadata, OffsetSpec,
-};
+use ottla_client::admin::{Admin, IsolationLevel, ListGroupsFilter, OffsetAndMetadata, OffsetSpec};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -31,10 +29,20 @@ pub async fn fetch_committed(admin: &Admin, group: &str) -> anyhow::Result<Commi
         .list_group_offsets(group, None, false)
         .await
         .map_err(java_exception::wrap_rethrown)?;
+
     Ok(results
         .into_iter()
         .filter_map(|(partition, result)| Some((partition, result.ok()?)))
         .collect_map())
+}
+
+/// Commits a group's new offsets.
+pub(crate) async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
+    let offsets = offsets
+        .iter()
+        .map(|(partition, &offset)| (partition.clone(), offset.into()))
+        .collect_map();
+    java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
 /// The position to which offsets are reset.
@@ -58,6 +66,7 @@ impl ResetTarget {
         options: &Options,
     ) -> anyhow::Result<Option<ResetTarget>> {
         let now_ms = SystemClock::new().now_ms();
+
         if let Some(offset) = options.parsed("to-offset")? {
             return Ok(Some(ResetTarget::Offset(offset)));
         }
@@ -74,39 +83,41 @@ impl ResetTarget {
             return Ok(Some(ResetTarget::from_time(session, text)?));
         }
         if let Some(text) = options.value("by-duration")? {
-            let moment = match session.compat() {
-                true => time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length)),
-                false => time::parse_time_ago(text, now_ms),
+            let moment = if session.compat() {
+                time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length))
+            } else {
+                time::parse_time_ago(text, now_ms)
             };
             return Ok(Some(ResetTarget::Since(moment.map_err(Failure::new)?)));
         }
         if let Some(path) = options.value("from-file")? {
+            let groups = options.values("group");
             return Ok(Some(ResetTarget::from_file(
                 path,
-                &options.values("group"),
+                &groups,
                 session.compat(),
             )?));
         }
         Ok(options.has("to-current").then_some(ResetTarget::Current))
     }
 
-    /// Reads the offsets from a CSV file. `kafkas_way` applies the rules of
+    /// Reads the offsets from a CSV file. `like_kafka` applies the rules of Kafka's
     /// `kafka-consumer-groups`, which reads missing numbers as 0.
     pub(crate) fn from_file(
         path: &str,
         groups: &[&str],
-        kafkas_way: bool,
+        like_kafka: bool,
     ) -> Result<ResetTarget, Failure> {
-        plan_file::read(path, groups, kafkas_way).map(ResetTarget::Plan)
+        plan_file::read(path, groups, like_kafka).map(ResetTarget::Plan)
     }
 
     /// Parses a time, and prints the resolved timestamp.
     pub(crate) fn from_time(session: &mut Session, text: &str) -> anyhow::Result<ResetTarget> {
         if session.compat() {
-            return Ok(ResetTarget::Since(
-                time::kafka_datetime(text).map_err(Failure::new)?,
-            ));
+            let moment = time::kafka_datetime(text).map_err(Failure::new)?;
+            return Ok(ResetTarget::Since(moment));
         }
+
         let moment = time::parse_past_time(text, SystemClock::new().now_ms(), "--to-latest")
             .map_err(Failure::new)?;
         if !session.quiet() {
@@ -118,6 +129,14 @@ impl ResetTarget {
         Ok(ResetTarget::Since(moment))
     }
 
+    /// Returns the file's offsets if they are to be checked, which Kafka's tools do not do.
+    fn plan_to_check(&self, session: &Session) -> Option<&Plan> {
+        match self {
+            ResetTarget::Plan(plan) if !session.compat() => Some(plan),
+            _ => None,
+        }
+    }
+
     /// Reports the number of rows for groups not in `groups`. Rejects the file if such a group is
     /// not in `existing` and looks like a typo of a selected group.
     pub(crate) fn check_groups(
@@ -126,30 +145,18 @@ impl ResetTarget {
         groups: &[String],
         existing: &[String],
     ) -> Result<(), Failure> {
-        let (ResetTarget::Plan(plan), false) = (self, session.compat()) else {
+        let Some(plan) = self.plan_to_check(session) else {
             return Ok(());
         };
-        let (own, others): (Vec<_>, Vec<_>) =
+
+        let (selected, others): (Vec<_>, Vec<_>) =
             plan.iter().partition(|(group, _)| groups.contains(group));
-        // Ignore digits: `worker-1` and `worker-2` are usually distinct groups, not typos.
-        let unnumbered =
-            |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
+
         for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
-            let is_meant = |(group, offsets): &&(&String, &NewOffsets)| {
-                let shares_topic = || {
-                    rows.keys()
-                        .any(|row| offsets.keys().any(|partition| partition.topic == row.topic))
-                };
-                let is_near = || {
-                    suggest::closest(other, [group.as_str()]).is_some()
-                        && unnumbered(other) != unnumbered(group)
-                        && shares_topic()
-                };
-                // Overlapping partitions indicate two distinct groups rather than a typo.
-                !rows.keys().any(|row| offsets.contains_key(row))
-                    && (other.to_lowercase() == group.to_lowercase() || is_near())
-            };
-            if let Some((group, _)) = own.iter().find(is_meant) {
+            let meant = selected
+                .iter()
+                .find(|(group, offsets)| is_typo_of((other, rows), (group, offsets)));
+            if let Some((group, _)) = meant {
                 let failure = Failure::new(format!(
                     "the file has rows for group '{other}' that group '{group}' lacks"
                 ));
@@ -158,7 +165,10 @@ impl ResetTarget {
                 )));
             }
         }
-        if let Some((first, _)) = others.first().filter(|_| !own.is_empty()) {
+
+        if !selected.is_empty()
+            && let Some((first, _)) = others.first()
+        {
             let count: usize = others.iter().map(|(_, rows)| rows.len()).sum();
             let rows = if count == 1 {
                 "1 row of the file is".to_owned()
@@ -180,6 +190,7 @@ impl ResetTarget {
         admin: &Admin,
         mut groups: Vec<String>,
     ) -> Result<Vec<String>, Failure> {
+        // List the cluster's groups only if a name looks like a typo, since it may be a real group.
         if self.check_groups(session, &groups, &[]).is_err() {
             let listed = admin
                 .list_groups(&ListGroupsFilter::default())
@@ -192,9 +203,9 @@ impl ResetTarget {
                 .collect();
             self.check_groups(session, &groups, &existing)?;
         }
-        if let ResetTarget::Plan(plan) = self
+
+        if let Some(plan) = self.plan_to_check(session)
             && options.has("all-groups")
-            && !session.compat()
             && groups.iter().any(|group| plan.contains_key(group))
         {
             groups.retain(|group| plan.contains_key(group));
@@ -209,25 +220,42 @@ impl ResetTarget {
         group: &str,
         named: &BTreeSet<TopicPartition>,
     ) -> Result<(), Failure> {
-        let (ResetTarget::Plan(plan), false) = (self, session.compat()) else {
+        let Some(offsets) = self.plan_to_check(session).and_then(|plan| plan.get(group)) else {
             return Ok(());
         };
-        match plan
-            .get(group)
-            .and_then(|offsets| offsets.keys().find(|partition| !named.contains(partition)))
-        {
-            Some(other) => Err(Failure::new(format!(
-                "the file has an offset for {other}, which the command line does not name"
-            ))
-            .advise("a file is applied as a whole: remove that row, or name no topic")),
-            None => Ok(()),
-        }
+        let Some(unnamed) = offsets.keys().find(|partition| !named.contains(partition)) else {
+            return Ok(());
+        };
+
+        let failure = Failure::new(format!(
+            "the file has an offset for {unnamed}, which the command line does not name"
+        ));
+        Err(failure.advise("a file is applied as a whole: remove that row, or name no topic"))
     }
 
     /// Returns whether the new offsets depend on the committed ones.
     pub(crate) fn needs_committed(&self) -> bool {
         matches!(self, ResetTarget::Current | ResetTarget::ShiftBy(_))
     }
+}
+
+/// Returns whether the rows of a file for the group `other` were probably meant for `group`.
+fn is_typo_of((other, rows): (&str, &NewOffsets), (group, offsets): (&str, &NewOffsets)) -> bool {
+    // Overlapping partitions indicate two distinct groups rather than a typo.
+    if rows.keys().any(|row| offsets.contains_key(row)) {
+        return false;
+    }
+    if other.to_lowercase() == group.to_lowercase() {
+        return true;
+    }
+
+    // Ignore digits: `worker-1` and `worker-2` are usually distinct groups, not typos.
+    let without_digits =
+        |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
+    let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);
+    suggest::closest(other, [group]).is_some()
+        && without_digits(other) != without_digits(group)
+        && rows.keys().any(|row| has_topic(&row.topic))
 }
 
 /// Aborts a reset from a file if any group failed, because files are applied all-or-nothing.
@@ -255,9 +283,9 @@ pub async fn new_offsets(
 ) -> anyhow::Result<NewOffsets> {
     let wanted: NewOffsets = match target {
         ResetTarget::Earliest => {
-            return fetch_offsets(admin, partitions, OffsetSpec::Earliest).await;
+            return list_offsets(admin, partitions, OffsetSpec::Earliest).await;
         }
-        ResetTarget::Latest => return fetch_offsets(admin, partitions, OffsetSpec::Latest).await,
+        ResetTarget::Latest => return list_offsets(admin, partitions, OffsetSpec::Latest).await,
         ResetTarget::Since(moment) => return since(session, admin, partitions, *moment).await,
         ResetTarget::Current => return committed_or_end(admin, committed, partitions).await,
         ResetTarget::Offset(offset) => partitions
@@ -270,68 +298,80 @@ pub async fn new_offsets(
                 let Some(Some(offset)) = committed.get(partition) else {
                     let text = format!(
                         "Cannot shift offset for partition {partition} since there is no current \
-                         committed offset"
+                 committed offset"
                     );
-                    return Err(match session.compat() {
-                        true => Usage(text).into(),
-                        false => Failure::new(text)
-                            .advise("set one with --to-earliest, --to-latest or --to-offset")
-                            .into(),
-                    });
+                    if session.compat() {
+                        return Err(Usage(text).into());
+                    }
+                    let advice = "set one with --to-earliest, --to-latest or --to-offset";
+                    return Err(Failure::new(text).advise(advice).into());
                 };
                 shifted.insert(partition.clone(), offset.offset.saturating_add(*by));
             }
             shifted
         }
-        ResetTarget::Plan(plan) => match plan.get(group) {
-            Some(offsets) => {
-                if !session.compat() {
-                    check_partitions(session, admin, &offsets.keys().cloned().collect()).await?;
-                }
-                offsets.clone()
-            }
-            None if session.compat() => {
+        ResetTarget::Plan(plan) if session.compat() => {
+            // Kafka's tools continue with the other groups if the file lacks this one.
+            if !plan.contains_key(group) {
                 writeln!(
                     session.out,
                     "\nError: No reset plan for group {group} found"
                 )?;
-                return Ok(NewOffsets::new());
             }
-            None => {
-                let failure = Failure::new(format!("the file has no offsets for group '{group}'"));
-                let others: Vec<String> = plan
-                    .keys()
-                    .take(5)
-                    .map(|group| format!("'{group}'"))
-                    .collect();
-                return Err(match others[..] {
-                    [] => failure.advise("it is empty"),
-                    _ => failure.advise(format!("it has some for {}", others.join(", "))),
-                }
-                .into());
-            }
-        },
+            plan.get(group).cloned().unwrap_or_default()
+        }
+        ResetTarget::Plan(plan) => planned(session, admin, plan, group).await?,
     };
+
+    // These offsets come from the user, so they may be outside the log.
     clamp_to_log(session, admin, wanted).await
+}
+
+/// Returns a group's offsets from a file, after checking that their partitions exist.
+async fn planned(
+    session: &Session,
+    admin: &Admin,
+    plan: &Plan,
+    group: &str,
+) -> anyhow::Result<NewOffsets> {
+    if let Some(offsets) = plan.get(group) {
+        check_partitions(session, admin, &offsets.keys().cloned().collect()).await?;
+        return Ok(offsets.clone());
+    }
+
+    let advice = if plan.is_empty() {
+        "it is empty".to_owned()
+    } else {
+        let others: Vec<String> = plan
+            .keys()
+            .take(5)
+            .map(|name| format!("'{name}'"))
+            .collect();
+        format!("it has some for {}", others.join(", "))
+    };
+    let failure = Failure::new(format!("the file has no offsets for group '{group}'"));
+    Err(failure.advise(advice).into())
 }
 
 async fn list_offsets(
     admin: &Admin,
     partitions: impl IntoIterator<Item = &TopicPartition>,
     spec: OffsetSpec,
-) -> anyhow::Result<BTreeMap<TopicPartition, ListedOffset>> {
+) -> anyhow::Result<NewOffsets> {
     let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
         .into_iter()
         .map(|partition| (partition.clone(), spec))
         .collect_map();
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in admin
+
+    let results = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-        .await
-    {
+        .await;
+
+    let mut offsets = BTreeMap::new();
+    for (partition, listed) in results {
         match listed {
             Ok(listed) => {
-                offsets.insert(partition, listed);
+                offsets.insert(partition, listed.offset);
             }
             Err(error) if error.is(ErrorCode::InvalidTopicException) => {
                 let topic = &partition.topic;
@@ -339,9 +379,8 @@ async fn list_offsets(
                     "Failed to fetch metadata for partition {partition} due to invalid topic \
                      `{topic}`"
                 );
-                return Err(java_exception::wrap_rethrown(
-                    ApiError::new(ErrorCode::InvalidTopicException, Some(text)).into(),
-                ));
+                let error = ApiError::new(ErrorCode::InvalidTopicException, Some(text));
+                return Err(java_exception::wrap_rethrown(error.into()));
             }
             Err(error) => {
                 return Err(java_exception::wrap_rethrown(error)
@@ -352,18 +391,6 @@ async fn list_offsets(
     Ok(offsets)
 }
 
-async fn fetch_offsets(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-    spec: OffsetSpec,
-) -> anyhow::Result<NewOffsets> {
-    let offsets = list_offsets(admin, partitions, spec).await?;
-    Ok(offsets
-        .into_iter()
-        .map(|(partition, listed)| (partition, listed.offset))
-        .collect_map())
-}
-
 /// Returns the offset of the first record at or after a time, or else the log end offset.
 async fn since(
     session: &mut Session,
@@ -372,29 +399,25 @@ async fn since(
     moment: i64,
 ) -> anyhow::Result<NewOffsets> {
     let found = list_offsets(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
-    let (found, empty): (BTreeMap<_, _>, BTreeMap<_, _>) = found
-        .into_iter()
-        .partition(|(_, listed)| listed.offset >= 0);
+    let (mut offsets, empty): (NewOffsets, NewOffsets) =
+        found.into_iter().partition(|(_, offset)| *offset >= 0);
+
     for partition in empty.keys() {
-        let text = format!(
-            "Partition {} from topic {} is empty. Falling back to latest known offset.",
-            partition.partition, partition.topic
-        );
         if session.compat() {
-            writeln!(session.out, "\nWarn: {text}")?;
+            writeln!(
+                session.out,
+                "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
+                partition.partition, partition.topic
+            )?;
         } else {
             session.warn(format_args!(
                 "{partition} has no record at or after that time; resetting it to its end"
             ));
         }
     }
-    let mut offsets: NewOffsets = found
-        .into_iter()
-        .map(|(partition, listed)| (partition, listed.offset))
-        .collect_map();
+
     if !empty.is_empty() {
-        offsets
-            .extend(fetch_offsets(admin, &empty.into_keys().collect(), OffsetSpec::Latest).await?);
+        offsets.extend(list_offsets(admin, empty.keys(), OffsetSpec::Latest).await?);
     }
     Ok(offsets)
 }
@@ -408,17 +431,15 @@ async fn committed_or_end(
     let mut offsets = NewOffsets::new();
     let mut uncommitted = BTreeSet::new();
     for partition in partitions {
-        match committed.get(partition) {
-            Some(Some(offset)) => {
-                offsets.insert(partition.clone(), offset.offset);
-            }
-            _ => {
-                uncommitted.insert(partition.clone());
-            }
+        if let Some(Some(offset)) = committed.get(partition) {
+            offsets.insert(partition.clone(), offset.offset);
+        } else {
+            uncommitted.insert(partition.clone());
         }
     }
+
     if !uncommitted.is_empty() {
-        offsets.extend(fetch_offsets(admin, &uncommitted, OffsetSpec::Latest).await?);
+        offsets.extend(list_offsets(admin, &uncommitted, OffsetSpec::Latest).await?);
     }
     Ok(offsets)
 }
@@ -432,14 +453,15 @@ async fn clamp_to_log(
     if wanted.is_empty() {
         return Ok(wanted);
     }
+
     let starts = list_offsets(admin, wanted.keys(), OffsetSpec::Earliest).await?;
     let ends = list_offsets(admin, wanted.keys(), OffsetSpec::Latest).await?;
+
     let mut offsets = NewOffsets::new();
     for (partition, offset) in wanted {
-        let start = starts.get(&partition).map_or(0, |listed| listed.offset);
-        let end = ends
-            .get(&partition)
-            .map_or(i64::MAX, |listed| listed.offset);
+        let start = starts.get(&partition).copied().unwrap_or(0);
+        let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
+
         let adjusted = offset.min(end).max(start.min(end));
         if adjusted != offset {
             let (direction, bound) = if offset > end {

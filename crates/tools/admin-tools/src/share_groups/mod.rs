@@ -12,13 +12,13 @@ mod options;
 mod rows;
 
 use ottla_cli::args::Options;
-use ottla_cli::connect;
 use ottla_cli::exit::Exit;
-use ottla_cli::session::{Session, runtime};
+use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
+use ottla_client::admin::Admin;
 
-use super::group_tools::{self, Kind, TIMEOUT_MS, deletion, group_ids, list};
-use options::Action;
+use super::group_tools::arguments::Action;
+use super::group_tools::{self, Kind, connection, deletion, group_ids, list};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-share-groups",
@@ -34,34 +34,23 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
-    let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
-    let config = connect::admin_config(session, options, Some(timeout_ms))?;
-    let servers = connect::describe_servers(&config);
-    let runtime = runtime()?;
-    let result = runtime.block_on(async {
-        let admin =
-            &group_tools::connection::connect(session, options, &config, Kind::Share).await?;
-        let _printing = session.report_lost_brokers(admin.cluster());
-        match action {
-            Action::List => list::run(session, options, admin, Kind::Share).await,
-            Action::Describe => describe::run(session, options, admin).await,
-            Action::Delete => {
-                let ids = group_ids(session, options, admin, Kind::Share).await?;
-                deletion::run(
-                    session,
-                    options,
-                    (admin, &servers),
-                    Kind::Share,
-                    &ids,
-                    "all offsets",
-                )
-                .await
-            }
-            Action::ResetOffsets => offsets::reset(session, options, admin).await,
-            Action::DeleteOffsets => offsets::delete(session, options, admin).await,
+    let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
+        Action::List => list::run(session, options, admin, Kind::Share).await,
+        Action::Describe => describe::run(session, options, admin).await,
+        Action::Delete => {
+            let ids = group_ids(session, options, admin, Kind::Share).await?;
+            deletion::run(
+                session,
+                options,
+                (admin, servers),
+                Kind::Share,
+                &ids,
+                "all offsets",
+            )
+            .await
         }
-    });
-    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
-    runtime.shutdown_background();
-    result
+        Action::ResetOffsets => offsets::reset(session, options, admin).await,
+        Action::DeleteOffsets => offsets::delete(session, options, admin).await,
+    };
+    connection::with_admin(session, options, Kind::Share, run_action)
 }

@@ -12,7 +12,7 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, Results};
+use ottla_client::admin::{Admin, GroupState, Results};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -132,13 +132,7 @@ async fn start_offsets(
         .filter(|(partition, _)| partitions.contains(partition))
     {
         let offset = offset.map_err(java_exception::wrap_cause)?;
-        current.insert(
-            partition,
-            offset.map(|it| OffsetAndMetadata {
-                offset: it.start_offset,
-                ..Default::default()
-            }),
-        );
+        current.insert(partition, offset.map(|it| it.start_offset.into()));
     }
     Ok(current)
 }

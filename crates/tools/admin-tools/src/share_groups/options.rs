@@ -3,81 +3,92 @@
 //! Source: `ShareGroupCommandOptions`.
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
+use ottla_cli::args::{self, Options, flag, optional_value, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use crate::group_tools::arguments::{
-    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers,
-    selected_action,
+    ACTIONS, Action, base_command, check_delete_offsets, check_describe, check_exclusive,
+    reject_dry_run, require_dry_run_or_execute, require_groups, require_servers, selected_action,
 };
 use crate::group_tools::reset_flags;
 
+const EXAMPLES: &str = r"Examples:
+  kafka-share-groups --bootstrap-server localhost:9092 --describe --group workers
+  kafka-share-groups --bootstrap-server localhost:9092 --group workers --reset-offsets \
+      --topic jobs --to-earliest --execute";
+
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-share-groups", "List, describe and delete share groups, and reset their offsets")
-        .args(connection_args())
-        .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
+    let about = "List, describe and delete share groups, and reset their offsets";
+    let command = base_command("kafka-share-groups", about)
         .next_help_heading("Actions")
         .args([
             flag("list", "List groups"),
-            flag("describe", "Show a group's start offsets and lag. See also --members and --state"),
+            flag(
+                "describe",
+                "Show a group's start offsets and lag. See also --members and --state",
+            ),
             flag("delete", "Delete groups and their offsets"),
-            flag("reset-offsets", "Reset the start offsets of an inactive group"),
-            flag("delete-offsets", "Delete a group's offsets for the given topics"),
+            flag(
+                "reset-offsets",
+                "Reset the start offsets of an inactive group",
+            ),
+            flag(
+                "delete-offsets",
+                "Delete a group's offsets for the given topics",
+            ),
         ])
         .next_help_heading("Groups and topics")
         .args([
-            value("group", "GROUP", "Group ID. May be repeated with --describe and --delete"),
+            value(
+                "group",
+                "GROUP",
+                "Group ID. May be repeated with --describe and --delete",
+            ),
             flag("all-groups", "Select all share groups"),
-            value("topic", "TOPIC", "Topic name. May be repeated; with --reset-offsets, use \
-                                     TOPIC:0,1,2 to select partitions"),
-            flag("all-topics", "With --reset-offsets: select all topics that the group reads"),
+            value(
+                "topic",
+                "TOPIC",
+                "Topic name. May be repeated; with --reset-offsets, use TOPIC:0,1,2 to select \
+                 partitions",
+            ),
+            flag(
+                "all-topics",
+                "With --reset-offsets: select all topics that the group reads",
+            ),
         ])
         .next_help_heading("List and describe")
         .args([
-            flag("offsets", "With --describe: show start offsets and lag (the default)"),
+            flag(
+                "offsets",
+                "With --describe: show start offsets and lag (the default)",
+            ),
             flag("members", "With --describe: show members and assignments"),
-            optional_value("state", "STATE,...", "Show the group state. With --list, optionally filter by state (Stable, Empty, Dead)"),
+            optional_value(
+                "state",
+                "STATE,...",
+                "Show the group state. With --list, optionally filter by state \
+                 (Stable, Empty, Dead)",
+            ),
             flag("verbose", "With --describe: also show epochs"),
         ])
         .next_help_heading("Reset offsets")
+        .args(reset_flags::dry_run_and_execute())
         .args([
-            flag("dry-run", "Preview the changes without applying them"),
-            flag("execute", "Apply the reset"),
             reset_flags::to_earliest(),
             reset_flags::to_latest(),
             reset_flags::to_datetime(),
-            flag("to-current", "Reset to the current start offset. Later records are delivered \
-                                again"),
+            flag(
+                "to-current",
+                "Reset to the current start offset. Later records are delivered again",
+            ),
             reset_flags::to_offset(),
             reset_flags::from_file(),
             reset_flags::export(),
         ])
-        .after_help(
-            "Examples:\n  \
-             kafka-share-groups --bootstrap-server localhost:9092 --describe --group workers\n  \
-             kafka-share-groups --bootstrap-server localhost:9092 --group workers --reset-offsets \\\n      \
-             --topic jobs --to-earliest --execute",
-        );
+        .after_help(EXAMPLES);
     args::with_general_args(command)
 }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    List,
-    Describe,
-    Delete,
-    ResetOffsets,
-    DeleteOffsets,
-}
-
-const ACTIONS: [(&str, Action); 5] = [
-    ("list", Action::List),
-    ("describe", Action::Describe),
-    ("delete", Action::Delete),
-    ("reset-offsets", Action::ResetOffsets),
-    ("delete-offsets", Action::DeleteOffsets),
-];
 
 const RESET_TARGET_FLAGS: [&str; 6] = [
     "to-offset",
@@ -114,31 +125,19 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
             return Err(options.mistake("Option [delete] does not take the option: [topic]", ours));
         }
     }
-    if options.has("delete-offsets") && !(options.has("group") && options.has("topic")) {
-        let kafkas = "Option [delete-offsets] takes the following options: [group], [topic]";
-        return Err(options.mistake(
-            kafkas,
-            "--delete-offsets needs --group GROUP and --topic TOPIC",
-        ));
-    }
+    check_delete_offsets(options)?;
     if options.has("reset-offsets") {
         check_reset(options)?;
     }
-    options.conflict("group", &["all-groups"])?;
-    options.conflict("group", &["list"])?;
+    options.conflict("group", &["all-groups", "list"])?;
     options.conflict("topic", &["list", "describe"])?;
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
         let kafkas = "Command must include exactly one action: --list, --describe, --delete, \
                       --reset-offsets, --delete-offsets.";
         Usage::new(kafkas)
     })?;
-    if options.has("dry-run")
-        && matches!(action, Action::List | Action::Describe)
-        && !session.compat()
-    {
-        return Err(Usage::new(
-            "--dry-run works only with --reset-offsets, --delete or --delete-offsets",
-        ));
+    if matches!(action, Action::List | Action::Describe) && !session.compat() {
+        reject_dry_run(options)?;
     }
     Ok(action)
 }

@@ -2,11 +2,12 @@
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, text};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
 use crate::group_tools::assignment::{as_names, assignment_text};
+use crate::group_tools::columns::{member_columns, pad_columns};
 use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
 
@@ -55,29 +56,18 @@ pub(super) struct Group {
     pub(super) members: Vec<Member>,
 }
 
-/// Formats the visible columns of a line, preceded by a line break as in Kafka's tool.
-fn line<const N: usize>(cells: [(&str, usize, bool); N]) -> String {
-    let shown: Vec<(&str, usize)> = cells
-        .into_iter()
-        .filter(|(_, _, shown)| *shown)
-        .map(|(cell, width, _)| (cell, width))
-        .collect();
-    format!("\n{}", pad(&shown))
-}
-
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
     let group_width = max_width([group.group.as_str()], 15);
     let topic_width = max_width(group.partitions.iter().map(|row| row.topic.as_str()), 15);
-    let columns = |[group, topic, partition, epoch, offset, lag]: [&str; 6]| {
-        line([
-            (group, group_width, true),
-            (topic, topic_width, true),
-            (partition, 10, true),
-            (epoch, 13, verbose),
-            (offset, 13, true),
-            (lag, 0, true),
-        ])
-    };
+    let widths = [
+        Some(group_width),
+        Some(topic_width),
+        Some(10),
+        verbose.then_some(13),
+        Some(13),
+        Some(0),
+    ];
+    let columns = |cells: [&str; 6]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
         "TOPIC",
@@ -145,22 +135,18 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
 
 pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
-    let columns = |[id, coordinator, state, epoch, assignment_epoch, members]: [&str; 6]| {
-        line([
-            (id, max_width([group.group.as_str()], 15), true),
-            (coordinator, max_width([coordinator], 25), true),
-            (state, 15, true),
-            (epoch, 12, verbose),
-            (assignment_epoch, 17, verbose),
-            (members, 0, true),
-        ])
-    };
-    // Size the column to fit the coordinator's address.
-    let width = max_width([coordinator.as_str()], 25);
-    let heading = format!("{:<width$}", "COORDINATOR (ID)");
+    let widths = [
+        Some(max_width([group.group.as_str()], 15)),
+        Some(max_width([coordinator.as_str()], 25)),
+        Some(15),
+        verbose.then_some(12),
+        verbose.then_some(17),
+        Some(0),
+    ];
+    let columns = |cells: [&str; 6]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
-        &heading,
+        "COORDINATOR (ID)",
         "STATE",
         "GROUP-EPOCH",
         "ASSIGNMENT-EPOCH",
@@ -197,21 +183,22 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
 
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let members = &group.members;
-    let group_width = max_width([group.group.as_str()], 15);
-    let id_width = max_width(members.iter().map(|it| it.consumer_id.as_str()), 15);
-    let host_width = max_width(members.iter().map(|it| it.host.as_str()), 15);
-    let client_width = max_width(members.iter().map(|it| it.client_id.as_str()), 15);
-    let columns = |[group, id, host, client, count, epoch, assignment]: [&str; 7]| {
-        line([
-            (group, group_width, true),
-            (id, id_width, true),
-            (host, host_width, true),
-            (client, client_width, true),
-            (count, 12, true),
-            (epoch, 13, verbose),
-            (assignment, 0, true),
-        ])
-    };
+    let widths = [
+        Some(max_width([group.group.as_str()], 15)),
+        Some(max_width(
+            members.iter().map(|it| it.consumer_id.as_str()),
+            15,
+        )),
+        Some(max_width(members.iter().map(|it| it.host.as_str()), 15)),
+        Some(max_width(
+            members.iter().map(|it| it.client_id.as_str()),
+            15,
+        )),
+        Some(12),
+        verbose.then_some(13),
+        Some(0),
+    ];
+    let columns = |cells: [&str; 7]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
         "CONSUMER-ID",
@@ -246,14 +233,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
 }
 
 pub(super) fn members_table(groups: &[Group]) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("MEMBER").cut(Elide::Front),
-        text("HOST").optional(),
-        text("CLIENT").optional(),
-        number("PARTITIONS").or("COUNT"),
-        text("ASSIGNMENT"),
-    ]);
+    let mut table = member_columns(number("PARTITIONS").or("COUNT"));
     for group in groups {
         if group.members.is_empty() {
             table.row([group.group.as_str(), "-", "-", "-", "0", "-"].map(TableCell::from));

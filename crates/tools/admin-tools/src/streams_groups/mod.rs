@@ -18,14 +18,14 @@ mod rows;
 mod topology;
 
 use ottla_cli::args::Options;
-use ottla_cli::connect;
 use ottla_cli::exit::Exit;
-use ottla_cli::session::{Session, runtime};
+use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
+use ottla_client::admin::Admin;
 
+use super::group_tools::arguments::Action;
 use super::group_tools::target::ResetTarget;
-use super::group_tools::{self, Kind, TIMEOUT_MS, list};
-use options::Action;
+use super::group_tools::{self, Kind, connection, list};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-streams-groups",
@@ -46,23 +46,13 @@ fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::
     } else {
         None
     };
-    let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
-    let config = connect::admin_config(session, options, Some(timeout_ms))?;
-    let servers = connect::describe_servers(&config);
-    let runtime = runtime()?;
-    let result = runtime.block_on(async {
-        let admin =
-            &group_tools::connection::connect(session, options, &config, Kind::Streams).await?;
-        let _printing = session.report_lost_brokers(admin.cluster());
-        match action {
-            Action::List => list::run(session, options, admin, Kind::Streams).await,
-            Action::Describe => describe::run(session, options, admin).await,
-            Action::Delete => delete::groups(session, options, admin, &servers).await,
-            Action::ResetOffsets => reset::run(session, options, admin, target).await,
-            Action::DeleteOffsets => delete::offsets(session, options, admin).await,
-        }
-    });
-    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
-    runtime.shutdown_background();
-    result
+
+    let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
+        Action::List => list::run(session, options, admin, Kind::Streams).await,
+        Action::Describe => describe::run(session, options, admin).await,
+        Action::Delete => delete::groups(session, options, admin, servers).await,
+        Action::ResetOffsets => reset::run(session, options, admin, target).await,
+        Action::DeleteOffsets => delete::offsets(session, options, admin).await,
+    };
+    connection::with_admin(session, options, Kind::Streams, run_action)
 }

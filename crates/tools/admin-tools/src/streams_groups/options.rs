@@ -3,83 +3,98 @@
 //! Source: `StreamsGroupCommandOptions`.
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
+use ottla_cli::args::{self, Options, flag, optional_value, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use crate::group_tools::arguments::{
-    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers,
-    selected_action,
+    ACTIONS, Action, base_command, check_describe, check_exclusive, require_dry_run_or_execute,
+    require_groups, require_reset_target, require_servers, selected_action,
 };
 use crate::group_tools::reset_flags;
 
+const EXAMPLES: &str = r"Examples:
+  kafka-streams-groups --bootstrap-server localhost:9092 --describe --group word-count
+  kafka-streams-groups --bootstrap-server localhost:9092 --group word-count --reset-offsets \
+      --all-input-topics --to-earliest --delete-all-internal-topics --execute";
+
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-streams-groups", "List, describe and delete streams groups, and reset their offsets")
-        .args(connection_args())
-        .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
+    let about = "List, describe and delete streams groups, and reset their offsets";
+    let command = base_command("kafka-streams-groups", about)
         .next_help_heading("Actions")
         .args([
             flag("list", "List groups"),
-            flag("describe", "Show a group's lag. See also --members, --state and --topology"),
+            flag(
+                "describe",
+                "Show a group's lag. See also --members, --state and --topology",
+            ),
             flag("delete", "Delete groups and their offsets"),
             flag("reset-offsets", "Reset the offsets of an inactive group"),
-            flag("delete-offsets", "Delete a group's offsets for its input topics"),
+            flag(
+                "delete-offsets",
+                "Delete a group's offsets for its input topics",
+            ),
         ])
         .next_help_heading("Groups and topics")
         .args([
-            value("group", "GROUP", "Group ID (application.id). May be repeated"),
+            value(
+                "group",
+                "GROUP",
+                "Group ID (application.id). May be repeated",
+            ),
             flag("all-groups", "Select all streams groups"),
-            value("input-topic", "TOPIC", "Input topic name. Use TOPIC:0,1,2 to select partitions; \
-                                           may be repeated"),
+            value(
+                "input-topic",
+                "TOPIC",
+                "Input topic name. Use TOPIC:0,1,2 to select partitions; may be repeated",
+            ),
             flag("all-input-topics", "Select all input topics"),
         ])
         .next_help_heading("List and describe")
         .args([
-            flag("offsets", "With --describe: show the lag of each partition (the default)"),
+            flag(
+                "offsets",
+                "With --describe: show the lag of each partition (the default)",
+            ),
             flag("members", "With --describe: show members and tasks"),
-            optional_value("state", "STATE,...", "Show the group state. With --list, optionally filter by state"),
-            flag("topology", "With --describe: show the topology. Requires brokers that store it"),
-            flag("assignor", "With --describe --state: add the ASSIGNOR column to plain output, as \
-                              Kafka 4.4 does"),
-            flag("verbose", "With --describe: also show offsets, epochs and target assignments"),
+            optional_value(
+                "state",
+                "STATE,...",
+                "Show the group state. With --list, optionally filter by state",
+            ),
+            flag(
+                "topology",
+                "With --describe: show the topology. Requires brokers that store it",
+            ),
+            flag(
+                "assignor",
+                "With --describe --state: add the ASSIGNOR column to plain output, as Kafka 4.4 \
+                 does",
+            ),
+            flag(
+                "verbose",
+                "With --describe: also show offsets, epochs and target assignments",
+            ),
         ])
         .next_help_heading("Reset offsets")
-        .args([flag("dry-run", "Preview the changes without applying them"), flag("execute", "Apply the reset")])
+        .args(reset_flags::dry_run_and_execute())
         .args(reset_flags::all())
         .next_help_heading("Internal topics")
         .args([
-            value("delete-internal-topic", "TOPIC", "With --reset-offsets --execute: also delete this internal topic. May be repeated"),
+            value(
+                "delete-internal-topic",
+                "TOPIC",
+                "With --reset-offsets --execute: also delete this internal topic. May be repeated",
+            ),
             flag(
                 "delete-all-internal-topics",
                 "With --delete, or --reset-offsets --execute: also delete all changelog and \
                  repartition topics",
             ),
         ])
-        .after_help(
-            "Examples:\n  \
-             kafka-streams-groups --bootstrap-server localhost:9092 --describe --group word-count\n  \
-             kafka-streams-groups --bootstrap-server localhost:9092 --group word-count --reset-offsets \\\n      \
-             --all-input-topics --to-earliest --delete-all-internal-topics --execute",
-        );
+        .after_help(EXAMPLES);
     args::with_general_args(command)
 }
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    List,
-    Describe,
-    Delete,
-    ResetOffsets,
-    DeleteOffsets,
-}
-
-const ACTIONS: [(&str, Action); 5] = [
-    ("list", Action::List),
-    ("describe", Action::Describe),
-    ("delete", Action::Delete),
-    ("reset-offsets", Action::ResetOffsets),
-    ("delete-offsets", Action::DeleteOffsets),
-];
 
 const RESET_TARGET_FLAGS: [&str; 8] = [
     "to-offset",
@@ -147,8 +162,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         ));
     }
     options.conflict("list", &["members", "offsets"])?;
-    options.conflict("group", &["all-groups"])?;
-    options.conflict("group", &["list"])?;
+    options.conflict("group", &["all-groups", "list"])?;
     options.conflict("input-topic", &["list", "describe", "delete"])?;
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
         let text = "Command must include exactly one action: --list, --describe, --delete, \
@@ -157,16 +171,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     })?;
     if action == Action::ResetOffsets && !session.compat() {
         // Validate early. Kafka's tool detects these errors only after connecting.
-        if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
-            let names: Vec<String> = RESET_TARGET_FLAGS
-                .iter()
-                .map(|name| format!("--{name}"))
-                .collect();
-            return Err(Usage(format!(
-                "--reset-offsets needs one of {}",
-                names.join(", ")
-            )));
-        }
+        require_reset_target(options, &RESET_TARGET_FLAGS)?;
         if !["input-topic", "all-input-topics", "from-file"]
             .iter()
             .any(|scope| options.has(scope))

@@ -11,9 +11,8 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, StreamsGroupDescription};
+use ottla_client::admin::{Admin, GroupState, StreamsGroupDescription};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::delete::{InternalTopics, delete_topics};
@@ -22,7 +21,7 @@ use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{
-    CommittedOffsets, ResetTarget, check_all_or_none, fetch_committed, new_offsets,
+    CommittedOffsets, ResetTarget, check_all_or_none, commit, fetch_committed, new_offsets,
 };
 use crate::group_tools::{Kind, explain_error, group_ids, stop_members_hint};
 
@@ -142,14 +141,6 @@ fn confirm(
         }
     }
     session.confirm("Continue?", all)
-}
-
-async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Result<()> {
-    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = offsets
-        .iter()
-        .map(|(partition, &offset)| (partition.clone(), offset.into()))
-        .collect_map();
-    java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
 /// Deletes the internal topics and reports failures. Returns true if all were deleted.

@@ -9,9 +9,10 @@ use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_das
 use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
 use serde::Serialize;
 
+use crate::group_tools::columns::member_columns;
 use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
-use crate::group_tools::resets::NewOffsets;
+use crate::group_tools::resets::{NewOffsets, reset_columns};
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -341,14 +342,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
 }
 
 pub(super) fn members_table(groups: &[Group]) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("MEMBER").cut(Elide::Front),
-        text("HOST").optional(),
-        text("CLIENT").optional(),
-        number("TASKS"),
-        text("ASSIGNMENT"),
-    ]);
+    let mut table = member_columns(number("TASKS"));
     for group in groups {
         if group.members.is_empty() {
             table.row([group.group.as_str(), "-", "-", "-", "0", "-"].map(TableCell::from));
@@ -369,28 +363,7 @@ pub(super) fn members_table(groups: &[Group]) -> Table {
 
 /// Formats a reset as Kafka's tool does. The columns differ from those for other groups.
 pub(super) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
-    let line = |cells: [&str; 4]| {
-        format!(
-            "\n{}",
-            pad(&cells.into_iter().zip([30, 30, 10, 15]).collect::<Vec<_>>())
-        )
-    };
-    let mut lines = if groups.is_empty() {
-        String::new()
-    } else {
-        line(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"])
-    };
-    for (group, offsets) in groups {
-        for (partition, offset) in offsets {
-            lines += &line([
-                group,
-                &partition.topic,
-                &partition.partition.to_string(),
-                &offset.to_string(),
-            ]);
-        }
-    }
-    lines + "\n"
+    reset_columns(groups, [30, 30, 10, 15])
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 //!
 //! Source: `ConsumerGroupCommand.printMembers`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, max_width, number, or_dash, pad, text};
+use ottla_cli::output::{MISSING, Table, TableCell, max_width, number, or_dash};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
 use crate::group_tools::assignment::{as_names, assignment_text};
+use crate::group_tools::columns::{member_columns, pad_columns};
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -37,20 +38,6 @@ pub(crate) struct GroupMembers {
 /// Formats a group's members as Kafka's tool does. The heading is printed even if there are none.
 pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     let members = &group.members;
-    let group_width = if members.is_empty() {
-        15
-    } else {
-        max_width([group.group.as_str()], 15)
-    };
-    let consumer_width = max_width(members.iter().map(|it| it.consumer_id.as_str()), 15);
-    let instance_width = max_width(
-        members
-            .iter()
-            .filter_map(|it| it.group_instance_id.as_deref()),
-        17,
-    );
-    let host_width = max_width(members.iter().map(|it| it.host.as_str()), 15);
-    let client_width = max_width(members.iter().map(|it| it.client_id.as_str()), 15);
     let assignments: Vec<(String, String)> = members
         .iter()
         .map(|it| {
@@ -60,42 +47,43 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
             )
         })
         .collect();
+    let instance_ids = members
+        .iter()
+        .filter_map(|it| it.group_instance_id.as_deref());
+    let has_instance_ids = instance_ids.clone().any(|id| !id.is_empty());
+    let is_migrating = members.iter().any(|it| it.upgraded == Some(true))
+        && members.iter().any(|it| it.upgraded == Some(false));
+
+    let group_width = if members.is_empty() {
+        15
+    } else {
+        max_width([group.group.as_str()], 15)
+    };
     let current_width = max_width(assignments.iter().map(|(current, _)| current.as_str()), 20);
     let target_width = max_width(assignments.iter().map(|(_, target)| target.as_str()), 20);
-    let with_instance = members.iter().any(|it| {
-        it.group_instance_id
-            .as_deref()
-            .is_some_and(|id| !id.is_empty())
-    });
-    let migrating = members.iter().any(|it| it.upgraded == Some(true))
-        && members.iter().any(|it| it.upgraded == Some(false));
-    let line = |cells: [&str; 11]| {
-        let widths = [
-            group_width,
-            consumer_width,
-            instance_width,
-            host_width,
-            client_width,
+    let widths = [
+        Some(group_width),
+        Some(max_width(
+            members.iter().map(|it| it.consumer_id.as_str()),
             15,
+        )),
+        has_instance_ids.then_some(max_width(instance_ids, 17)),
+        Some(max_width(members.iter().map(|it| it.host.as_str()), 15)),
+        Some(max_width(
+            members.iter().map(|it| it.client_id.as_str()),
             15,
-            current_width,
-            15,
-            // Kafka pads the last column only if another one follows.
-            target_width,
-            0,
-        ];
-        let shown: Vec<(&str, usize)> = cells
-            .into_iter()
-            .zip(widths)
-            .enumerate()
-            .filter(|&(at, _)| {
-                (at != 2 || with_instance) && (at < 6 || verbose) && (at != 10 || migrating)
-            })
-            .map(|(_, cell)| cell)
-            .collect();
-        let blank = if verbose { "" } else { " " };
-        format!("{}{blank}\n", pad(&shown))
-    };
+        )),
+        Some(15),
+        verbose.then_some(15),
+        verbose.then_some(current_width),
+        verbose.then_some(15),
+        // Kafka pads the last column only if another one follows.
+        verbose.then_some(target_width),
+        (verbose && is_migrating).then_some(0),
+    ];
+    let line_end = if verbose { "\n" } else { " \n" };
+    let line = |cells: [&str; 11]| pad_columns(&cells, &widths) + line_end;
+
     let mut lines = String::from("\n");
     lines.push_str(&line([
         "GROUP",
@@ -129,14 +117,8 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
 }
 
 pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("MEMBER").cut(Elide::Front),
-        text("HOST").optional(),
-        text("CLIENT").optional(),
-        number("PARTITIONS").or("COUNT"),
-        text("ASSIGNMENT"),
-    ]);
+    let mut table = member_columns(number("PARTITIONS").or("COUNT"));
+
     for group in groups {
         if group.members.is_empty() {
             table.row([
@@ -149,13 +131,13 @@ pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
             ]);
         }
         for member in &group.members {
+            let name = member
+                .group_instance_id
+                .as_ref()
+                .unwrap_or(&member.consumer_id);
             table.row([
                 TableCell::from(&group.group),
-                member
-                    .group_instance_id
-                    .as_deref()
-                    .unwrap_or(&member.consumer_id)
-                    .into(),
+                name.into(),
                 member.host.as_str().into(),
                 member.client_id.as_str().into(),
                 member.assignment.len().into(),

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 
 use ottla_cli::output::{
-    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, paint, printable,
+    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, paint, printable,
     split_by_width, text, wrap_words,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -14,6 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
+use crate::group_tools::columns::pad_columns;
 use crate::group_tools::lag::{heading, lag_tone};
 
 /// A group's offsets and lag, as Kafka's tool reports them.
@@ -65,6 +66,7 @@ impl GroupOffsets<'_> {
                 client_id: group.member_of(it).map(|member| member.client_id.as_str()),
                 status: group.is_inspected.then(|| group.partition_json(it)),
             });
+
         GroupOffsets {
             group: &group.name,
             state: group.state.name(),
@@ -84,10 +86,8 @@ pub(crate) fn partitions(
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {
         partitions.shared_sort_by_key(|(_, it)| {
-            (
-                Reverse(group.member_of(it).map(|member| member.assignment.len())),
-                it.member,
-            )
+            let assigned = group.member_of(it).map(|member| member.assignment.len());
+            (Reverse(assigned), it.member)
         });
     }
     partitions
@@ -95,43 +95,27 @@ pub(crate) fn partitions(
 
 /// Formats a group's offsets like Kafka's tool, with a newline before each row and at the end.
 pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
-    let group_width = max_width([group.group], 15);
-    let column = |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| {
-        max_width(
-            group
-                .partitions
-                .iter()
-                .map(|row| value(row).unwrap_or(MISSING)),
-            15,
-        )
+    let width_of = |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| {
+        let cells = group
+            .partitions
+            .iter()
+            .map(|row| value(row).unwrap_or(MISSING));
+        max_width(cells, 15)
     };
-    let (topic_width, consumer_width, host_width) = (
-        column(|row| Some(row.topic)),
-        column(|row| row.consumer_id),
-        column(|row| row.host),
-    );
-    let line = |cells: [&str; 10]| {
-        let widths = [
-            group_width,
-            topic_width,
-            10,
-            15,
-            15,
-            15,
-            15,
-            consumer_width,
-            host_width,
-            0,
-        ];
-        let shown: Vec<(&str, usize)> = cells
-            .into_iter()
-            .zip(widths)
-            .enumerate()
-            .filter(|&(at, _)| verbose || at != 3)
-            .map(|(_, cell)| cell)
-            .collect();
-        format!("\n{}", pad(&shown))
-    };
+    let widths = [
+        Some(max_width([group.group], 15)),
+        Some(width_of(|row| Some(row.topic))),
+        Some(10),
+        verbose.then_some(15),
+        Some(15),
+        Some(15),
+        Some(15),
+        Some(width_of(|row| row.consumer_id)),
+        Some(width_of(|row| row.host)),
+        Some(0),
+    ];
+    let line = |cells: [&str; 10]| format!("\n{}", pad_columns(&cells, &widths));
+
     let mut lines = line([
         "GROUP",
         "TOPIC",
@@ -165,6 +149,8 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
 /// Formats a group's summary line, followed by its diagnostic notes.
 pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool) -> String {
     let mut text = heading(&group.name, &group.summary(), width, color) + "\n";
+
+    // The notes are indented by two columns.
     let width = width.map_or(usize::MAX, |width| width.saturating_sub(2));
     for note in group.notes() {
         let tone = match note.severity {
@@ -172,16 +158,12 @@ pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool
             "warning" => Tone::Warning,
             _ => Tone::Quiet,
         };
-        let lines = wrap_words(
-            printable(&format!("{} {}", note.message, note.advice)).trim_end(),
-            width,
-        );
-        text.extend(
-            lines
-                .iter()
-                .flat_map(|line| split_by_width(line, width))
-                .map(|line| format!("  {}\n", paint(&line, tone, color))),
-        );
+        let sentences = printable(&format!("{} {}", note.message, note.advice));
+        for line in wrap_words(sentences.trim_end(), width) {
+            for piece in split_by_width(&line, width) {
+                text += &format!("  {}\n", paint(&piece, tone, color));
+            }
+        }
     }
     text
 }
@@ -196,10 +178,9 @@ pub(crate) fn offsets_table(
     if rows.is_empty() {
         return status_text(group, width, color);
     }
-    let (has_deleted, has_members) = (
-        group.is_inspected && group.deleted() > 0,
-        !group.is_inspected || !group.members().is_empty(),
-    );
+
+    let has_deleted = group.is_inspected && group.deleted() > 0;
+    let has_members = !group.is_inspected || !group.members().is_empty();
     let columns = [
         (true, text("TOPIC").cut(Elide::Middle)),
         (true, number("PARTITION").or("PART")),
@@ -212,47 +193,47 @@ pub(crate) fn offsets_table(
         (has_members, text("HOST").optional()),
         (has_members, text("CLIENT").optional()),
     ];
-    let mut table = Table::new(
-        columns
-            .iter()
-            .filter_map(|&(is_shown, column)| is_shown.then_some(column))
-            .collect::<Vec<_>>(),
-    );
-    let mut add = |cells: [TableCell; 10]| {
-        table.row(
-            cells
-                .into_iter()
-                .zip(columns)
-                .filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell))
-                .collect::<Vec<_>>(),
-        );
+
+    let shown_columns: Vec<_> = columns
+        .iter()
+        .filter_map(|&(is_shown, column)| is_shown.then_some(column))
+        .collect();
+    let mut table = Table::new(shown_columns);
+    let mut add_row = |cells: [TableCell; 10]| {
+        let shown_cells: Vec<_> = cells
+            .into_iter()
+            .zip(columns)
+            .filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell))
+            .collect();
+        table.row(shown_cells);
     };
+
     for (partition, it) in rows {
-        let (lag, member) = (group.lag_in(&it.position), group.member_of(it));
-        add([
+        let lag = group.lag_in(&it.position);
+        let behind_ms = lag.and(it.position.lag_ms(group.sampled_ms));
+        let member = group.member_of(it);
+        add_row([
             (&partition.topic).into(),
             partition.partition.into(),
             or_dash(&it.position.committed).into(),
             or_dash(&it.position.log.end).into(),
             TableCell::with_tone(or_dash(&lag), lag_tone(lag)),
-            or_dash(
-                &lag.and(it.position.lag_ms(group.sampled_ms))
-                    .map(duration_text),
-            )
-            .into(),
+            or_dash(&behind_ms.map(duration_text)).into(),
             it.position.deleted().into(),
             or_dash(&member.map(|member| &member.id)).into(),
             or_dash(&member.map(|member| &member.host)).into(),
             or_dash(&member.map(|member| &member.client_id)).into(),
         ]);
     }
+
     if rows.len() > 1 {
         let mut total: [TableCell; 10] = Default::default();
         total[0] = TableCell::with_tone("TOTAL", Tone::Quiet);
         total[4] = TableCell::with_tone(group.lag().text(), lag_tone(group.lag().total));
         total[6] = group.deleted().into();
-        add(total);
+        add_row(total);
     }
+
     status_text(group, width, color) + &table.render(width, color)
 }
 

@@ -2,11 +2,10 @@
 //!
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
-use ottla_cli::output::{
-    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, text,
-};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, text};
 use serde::Serialize;
 
+use crate::group_tools::columns::pad_columns;
 use crate::group_tools::list::GroupListing;
 
 #[derive(Clone, Debug, Serialize)]
@@ -26,44 +25,39 @@ pub(crate) struct GroupState {
 /// Formats the list of groups as Kafka's tool does, with their types or states if requested.
 pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: bool) -> String {
     let group_width = max_width(groups.iter().map(|group| group.group.as_str()), 15) + 10;
-    let line = |group: &str, group_type: &str, state: &str| {
-        let mut cells = vec![(group, group_width)];
-        if with_type {
-            cells.push((group_type, 20));
-        }
-        if with_state {
-            cells.push((state, 20));
-        }
-        pad(&cells) + "\n"
-    };
-    let mut lines = line("GROUP", "TYPE", "STATE");
+    let widths = [
+        Some(group_width),
+        with_type.then_some(20),
+        with_state.then_some(20),
+    ];
+    let line = |cells: [&str; 3]| pad_columns(&cells, &widths) + "\n";
+
+    let mut lines = line(["GROUP", "TYPE", "STATE"]);
     for group in groups {
-        lines.push_str(&line(&group.group, &group.group_type, &group.state));
+        lines.push_str(&line([&group.group, &group.group_type, &group.state]));
     }
     lines
 }
 
+/// Formats a group's state as Kafka's tool does, with a newline before each row and at the end.
 pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
-    let line = |cells: [&str; 7]| {
-        let widths = [
-            max_width([group.group.as_str()], 15),
-            max_width([coordinator.as_str()], 25),
-            20,
-            20,
-            15,
-            25,
-            0,
-        ];
-        let shown: Vec<(&str, usize)> = cells
-            .into_iter()
-            .zip(widths)
-            .enumerate()
-            .filter(|&(at, _)| verbose || !(4..6).contains(&at))
-            .map(|(_, cell)| cell)
-            .collect();
-        format!("\n{}", pad(&shown))
-    };
+    let strategy = group
+        .assignment_strategy
+        .as_deref()
+        .filter(|name| !name.is_empty());
+
+    let widths = [
+        Some(max_width([group.group.as_str()], 15)),
+        Some(max_width([coordinator.as_str()], 25)),
+        Some(20),
+        Some(20),
+        verbose.then_some(15),
+        verbose.then_some(25),
+        Some(0),
+    ];
+    let line = |cells: [&str; 7]| format!("\n{}", pad_columns(&cells, &widths));
+
     let mut lines = line([
         "GROUP",
         "COORDINATOR (ID)",
@@ -76,11 +70,7 @@ pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     lines.push_str(&line([
         &group.group,
         &coordinator,
-        group
-            .assignment_strategy
-            .as_deref()
-            .filter(|name| !name.is_empty())
-            .unwrap_or(MISSING),
+        strategy.unwrap_or(MISSING),
         &group.state,
         &or_dash(&group.group_epoch),
         &or_dash(&group.target_assignment_epoch),
@@ -98,6 +88,7 @@ pub(crate) fn state_table(groups: &[GroupState]) -> Table {
         text("STATE"),
         number("MEMBERS"),
     ]);
+
     for group in groups {
         let tone = if group.state == "Stable" {
             Tone::Good

@@ -7,6 +7,7 @@
 mod view;
 
 use std::io::Write;
+use std::pin::pin;
 use std::time::Duration;
 
 use crossterm::event::KeyCode;
@@ -34,37 +35,43 @@ pub(super) async fn run(
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
     let interval = parse_interval(options)?;
-    let live = session.terminals.stdout && session.format() == Format::Table;
+    let is_full_screen = session.terminals.stdout && session.format() == Format::Table;
     let mut selection = GroupSelection::new(session, options, admin);
     let clock = SystemClock::new();
     let mut signals = Signals::listen()?;
+
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut screen: Option<Screen> = None;
     let mut view = View::default();
     view.kafkas_order = session.compat();
+
     loop {
-        let next_tick = async {
+        let mut next_sample = pin!(async {
             ticks.tick().await;
             selection.sample().await
-        };
-        let mut next_tick = std::pin::pin!(next_tick);
-        let mut slow_timer = std::pin::pin!(tokio::time::sleep(interval + SLOW_REFRESH_TIME));
-        let mut is_late = false;
-        let collected = loop {
+        });
+        let mut slow_timer = pin!(tokio::time::sleep(interval + SLOW_REFRESH_TIME));
+        let mut is_slow = false;
+
+        // Keep handling keys and signals while the sample is pending.
+        let sample = loop {
             tokio::select! {
                 biased;
                 exit = signals.next() => return Ok(exit),
-                next_event = next_event(&mut screen) => match next_event {
-                    Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => return Ok(Exit::SUCCESS),
+                event = next_event(&mut screen) => match event {
+                    Event::Key(key) if matches!(key.code, KeyCode::Char('q' | 'Q')) => {
+                        return Ok(Exit::SUCCESS);
+                    }
                     Event::Key(_) | Event::Pasted(_) => {}
                     Event::Redraw => draw(session, screen.as_ref(), &view, interval)?,
                     Event::Ended(exit) => return Ok(exit),
                 },
-                collected = &mut next_tick => break collected,
-                () = &mut slow_timer, if !is_late => {
-                    is_late = true;
-                    let problem = format!("no answer for {} s; still trying", SLOW_REFRESH_TIME.as_secs());
+                sample = &mut next_sample => break sample,
+                () = &mut slow_timer, if !is_slow => {
+                    is_slow = true;
+                    let seconds = SLOW_REFRESH_TIME.as_secs();
+                    let problem = format!("no answer for {seconds} s; still trying");
                     if screen.is_some() {
                         view.problem = Some(problem);
                         draw(session, screen.as_ref(), &view, interval)?;
@@ -74,34 +81,44 @@ pub(super) async fn run(
                 }
             }
         };
-        match collected {
+
+        match sample {
             Ok(groups) => view.update(utc_text(clock.now_ms()), clock.monotonic_ms(), groups),
             Err(error) if view.is_new() => return Err(error),
             Err(error) => {
                 let problem = format!("{}; trying again", one_line(&error));
-                if !live {
+                if !is_full_screen {
                     session.warn(&problem);
                     continue;
                 }
                 view.problem = Some(problem);
             }
         }
-        if live {
+
+        if is_full_screen {
             if screen.is_none() {
                 screen = Some(Screen::open()?);
             }
             draw(session, screen.as_ref(), &view, interval)?;
-        } else if session.format() == Format::Json {
-            print_json(session, &view.tick())?;
-        } else if options.has("status") {
-            session.out.write_all(view.status_block().as_bytes())?;
         } else {
-            session
-                .out
-                .write_all(view.block(options.has("verbose")).as_bytes())?;
+            print_refresh(session, options, &view)?;
         }
         session.out.flush()?;
     }
+}
+
+/// Appends one refresh to the output, as a line of JSON or a block of text.
+fn print_refresh(session: &mut Session, options: &Options, view: &View) -> anyhow::Result<()> {
+    if session.format() == Format::Json {
+        return print_json(session, &view.json());
+    }
+
+    let block = if options.has("status") {
+        view.status_block()
+    } else {
+        view.block(options.has("verbose"))
+    };
+    Ok(session.out.write_all(block.as_bytes())?)
 }
 
 /// Waits for an event from the user. Never returns if no screen is open.
@@ -122,14 +139,14 @@ fn draw(
     let Some(screen) = screen.filter(|screen| screen.is_shown()) else {
         return Ok(());
     };
-    let lines = view.screen(interval, session.width(), session.color());
+
+    let mut lines = view.screen(interval, session.width(), session.color());
     let rows = usize::from(screen.size().1).max(2);
-    let shown = if lines.len() > rows {
-        rows - 1
-    } else {
-        lines.len()
-    };
-    let rest = (lines.len() > shown).then(|| format!("… {} more lines", lines.len() - shown));
+    if lines.len() > rows {
+        let hidden = lines.split_off(rows - 1).len();
+        lines.push(format!("… {hidden} more lines"));
+    }
+
     for row in 0..rows {
         // Every row is cleared and drawn, even the empty ones, because a resize may leave any text
         // there.
@@ -140,14 +157,9 @@ fn draw(
             terminal::Clear(terminal::ClearType::CurrentLine)
         )?;
         session.out.write_all(&mark_trusted_bytes(&codes))?;
-        let line = if row < shown {
-            lines.get(row)
-        } else {
-            rest.as_ref().filter(|_| row == shown)
-        };
-        session
-            .out
-            .write_all(line.map_or("", String::as_str).as_bytes())?;
+
+        let line = lines.get(row).map_or("", String::as_str);
+        session.out.write_all(line.as_bytes())?;
     }
     session.out.flush()
 }

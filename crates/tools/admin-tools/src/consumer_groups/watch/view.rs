@@ -18,6 +18,7 @@ use crate::rate_meter::Meter;
 pub(super) struct View {
     time: String,
     groups: Vec<GroupStatus>,
+    /// Whether partitions are ordered by member, as in Kafka's tool.
     pub(super) kafkas_order: bool,
     /// Measures the total produce rate. A topic consumed by several groups counts once.
     produced: Meter,
@@ -42,13 +43,12 @@ struct GroupJson<'a> {
 impl View {
     /// Stores the result of a refresh. `at_ms` is monotonic time.
     pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupStatus>) {
-        let partitions = groups.iter().flat_map(|group| &group.partitions);
-        self.produced.add(
-            at_ms,
-            partitions
-                .filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?)))
-                .collect_map(),
-        );
+        let end_offsets = groups
+            .iter()
+            .flat_map(|group| &group.partitions)
+            .filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?)));
+        self.produced.add(at_ms, end_offsets.collect_map());
+
         self.time = time;
         self.groups = groups;
         self.problem = None;
@@ -59,10 +59,10 @@ impl View {
         self.time.is_empty()
     }
 
-    pub(super) fn tick(&self) -> RefreshJson<'_> {
-        let groups = self.groups.iter().map(|it| GroupJson {
-            offsets: GroupOffsets::new(it, self.kafkas_order),
-            rates: it.rates(),
+    pub(super) fn json(&self) -> RefreshJson<'_> {
+        let groups = self.groups.iter().map(|group| GroupJson {
+            offsets: GroupOffsets::new(group, self.kafkas_order),
+            rates: group.rates(),
         });
         RefreshJson {
             time: &self.time,
@@ -75,6 +75,9 @@ impl View {
         let mut block = format!("# {}\n", self.time);
         for group in &self.groups {
             let rates = group.rates();
+            let time_to_catch_up = rates
+                .seconds_to_catch_up
+                .map(|seconds| duration_text((seconds * 1000.0) as i64));
             block += &format!(
                 "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}\n",
                 group.name,
@@ -82,33 +85,26 @@ impl View {
                 group.lag().text(),
                 rate_text(rates.consumed_per_second),
                 rate_text(rates.produced_per_second),
-                or_dash(
-                    &rates
-                        .seconds_to_catch_up
-                        .map(|seconds| duration_text((seconds * 1000.0) as i64))
-                )
+                or_dash(&time_to_catch_up)
             );
         }
-        for group in self
-            .groups
-            .iter()
-            .filter(|group| !group.partitions.is_empty())
-        {
-            block += &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
+
+        for group in &self.groups {
+            if !group.partitions.is_empty() {
+                block +=
+                    &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
+            }
         }
         block + "\n"
     }
 
     /// Formats one `--status` refresh for piped output.
     pub(super) fn status_block(&self) -> String {
-        format!(
-            "# {}\n{}\n",
-            self.time,
-            self.groups
-                .iter()
-                .map(|group| rows::status_text(group, None, false))
-                .collect::<String>()
-        )
+        let mut block = format!("# {}\n", self.time);
+        for group in &self.groups {
+            block += &rows::status_text(group, None, false);
+        }
+        block + "\n"
     }
 
     /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
@@ -122,48 +118,42 @@ impl View {
         let fitted = |line: &str| {
             width.map_or_else(|| line.to_owned(), |width| cut(line, width, Elide::End))
         };
-        let mut lines = vec![fitted(&format!(
-            "{}   every {} s, q ends",
-            self.time,
-            interval.as_secs_f64()
-        ))];
-        lines.extend(
-            self.problem
-                .as_ref()
-                .map(|problem| paint(&fitted(problem), Tone::Bad, color)),
-        );
+
+        let title = format!("{}   every {} s, q ends", self.time, interval.as_secs_f64());
+        let mut lines = vec![fitted(&title)];
+        if let Some(problem) = &self.problem {
+            lines.push(paint(&fitted(problem), Tone::Bad, color));
+        }
         lines.push(String::new());
-        let single = self.groups.len() == 1;
+
+        let is_single = self.groups.len() == 1;
         let mut shown: Vec<&GroupStatus> = self
             .groups
             .iter()
-            .filter(|group| single || group.status() != Status::CaughtUp || group.deleted() > 0)
+            .filter(|group| is_single || group.status() != Status::CaughtUp || group.deleted() > 0)
             .collect();
         shown.shared_sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
+
         if !shown.is_empty() {
-            lines.extend(
-                self.totals(&shown)
-                    .render(width, color)
-                    .lines()
-                    .map(str::to_owned),
-            );
+            let totals = self.totals(&shown).render(width, color);
+            lines.extend(totals.lines().map(str::to_owned));
         }
         match self.groups.len() - shown.len() {
             0 => {}
             1 => lines.push(fitted("1 group has caught up")),
             caught_up => lines.push(fitted(&format!("{caught_up} groups have caught up"))),
         }
+
         for group in shown {
             let mut partitions = rows::partitions(group, self.kafkas_order);
-            partitions.retain(|(_, it)| single || group.lag_in(&it.position) != Some(0));
+            partitions.retain(|(_, it)| is_single || group.lag_in(&it.position) != Some(0));
             partitions.shared_sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
+
+            let table = rows::offsets_table(group, &partitions, width, color);
             lines.push(String::new());
-            lines.extend(
-                rows::offsets_table(group, &partitions, width, color)
-                    .lines()
-                    .map(str::to_owned),
-            );
+            lines.extend(table.lines().map(str::to_owned));
         }
+
         lines
     }
 
@@ -178,6 +168,7 @@ impl View {
             text("ETA"),
             text("LAG SO FAR").cut(Elide::Front).optional(),
         ]);
+
         for group in shown {
             let rates = group.rates();
             table.row([
@@ -191,34 +182,44 @@ impl View {
                 group.lag_graph().into(),
             ]);
         }
+
         if self.groups.len() > 1 {
-            let known: Vec<i64> = self
-                .groups
-                .iter()
-                .filter_map(|group| group.lag().total)
-                .collect();
-            let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
-            let lag = match known.iter().sum::<i64>() {
-                0 if is_partial => MISSING.to_owned(),
-                lag => format!("{lag}{}", if is_partial { "+" } else { "" }),
-            };
-            let consumed: Vec<f64> = self
-                .groups
-                .iter()
-                .filter_map(|group| group.rates().consumed_per_second)
-                .collect();
-            table.row([
-                TableCell::with_tone("TOTAL", Tone::Quiet),
-                "".into(),
-                lag.into(),
-                "".into(),
-                rate_text((!consumed.is_empty()).then(|| consumed.iter().sum())).into(),
-                rate_text(self.produced.per_second()).into(),
-                "".into(),
-                "".into(),
-            ]);
+            table.row(self.total_row());
         }
         table
+    }
+
+    /// Returns the sums over all groups, including those that are not shown.
+    fn total_row(&self) -> [TableCell; 8] {
+        let known_lag: i64 = self
+            .groups
+            .iter()
+            .filter_map(|group| group.lag().total)
+            .sum();
+        let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
+        let lag = match known_lag {
+            0 if is_partial => MISSING.to_owned(),
+            lag if is_partial => format!("{lag}+"),
+            lag => lag.to_string(),
+        };
+
+        let consumed: Vec<f64> = self
+            .groups
+            .iter()
+            .filter_map(|group| group.rates().consumed_per_second)
+            .collect();
+        let consumed = (!consumed.is_empty()).then(|| consumed.iter().sum());
+
+        [
+            TableCell::with_tone("TOTAL", Tone::Quiet),
+            "".into(),
+            lag.into(),
+            "".into(),
+            rate_text(consumed).into(),
+            rate_text(self.produced.per_second()).into(),
+            "".into(),
+            "".into(),
+        ]
     }
 }
 
@@ -314,7 +315,7 @@ mod tests {
             view.block(false)
                 .contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n")
         );
-        let tick = serde_json::to_value(view.tick()).unwrap();
+        let tick = serde_json::to_value(view.json()).unwrap();
         assert_eq!(
             (
                 &tick["groups"][0]["totalLag"],

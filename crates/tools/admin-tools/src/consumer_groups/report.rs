@@ -1,0 +1,127 @@
+//! Prints the result of `--describe` in the chosen format, with notices about the groups' states.
+
+use std::io::{self, Write};
+
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_client::admin::GroupState;
+
+use super::rows::{self, GroupMembers, GroupOffsets};
+use crate::group_status::GroupStatus;
+
+pub(super) fn print_offsets(
+    session: &mut Session,
+    groups: &[GroupStatus],
+    verbose: bool,
+) -> anyhow::Result<()> {
+    let kafkas_order = session.compat();
+    match session.format() {
+        Format::Json => {
+            let offsets: Vec<GroupOffsets> = groups
+                .iter()
+                .map(|group| GroupOffsets::new(group, kafkas_order))
+                .collect();
+            print_json(session, &offsets)?;
+        }
+        Format::Table => {
+            for (index, group) in groups.iter().enumerate() {
+                let gap = if index > 0 { "\n" } else { "" };
+                let partitions = rows::partitions(group, kafkas_order);
+                let table =
+                    rows::offsets_table(group, &partitions, session.width(), session.color());
+                write!(session.out, "{gap}{table}")?;
+            }
+        }
+        Format::Plain => {
+            for group in groups {
+                let exists = print_state_notice(session, &group.name, group.state.name())?;
+                if exists && !group.partitions.is_empty() {
+                    let text =
+                        rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose);
+                    session.out.write_all(text.as_bytes())?;
+                }
+            }
+        }
+    }
+
+    // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
+    for group in groups {
+        let is_shown = group.is_inspected && session.format() != Format::Plain;
+        if !is_shown
+            && !session.quiet()
+            && let Some(text) = group.deleted_records_text()
+        {
+            session.warn(format_args!("group '{}': {text}", group.name));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn print_members(
+    session: &mut Session,
+    groups: &[GroupMembers],
+    verbose: bool,
+) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Json => print_json(session, &groups)?,
+        Format::Table => rows::members_table(groups).print(session)?,
+        Format::Plain => {
+            for group in groups {
+                print_state_notice(session, &group.group, &group.state)?;
+                let text = rows::members_plain(group, verbose);
+                session.out.write_all(text.as_bytes())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn print_states(
+    session: &mut Session,
+    groups: &[rows::GroupState],
+    verbose: bool,
+) -> anyhow::Result<()> {
+    match session.format() {
+        Format::Json => print_json(session, &groups)?,
+        Format::Table => rows::state_table(groups).print(session)?,
+        Format::Plain => {
+            for group in groups {
+                let exists = print_state_notice(session, &group.group, &group.state)?;
+                if exists {
+                    let text = rows::state_plain(group, verbose);
+                    session.out.write_all(text.as_bytes())?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Prints a notice unless the group is stable. Returns whether the group exists.
+fn print_state_notice(session: &mut Session, group: &str, state: &str) -> io::Result<bool> {
+    let (label, condition) = match GroupState::parse(state) {
+        GroupState::Dead => {
+            if session.compat() {
+                writeln!(
+                    session.out,
+                    "\nError: Consumer group '{group}' does not exist."
+                )?;
+            }
+            return Ok(false);
+        }
+        GroupState::Empty => ("", "has no active members"),
+        GroupState::PreparingRebalance
+        | GroupState::CompletingRebalance
+        | GroupState::Assigning
+        | GroupState::Reconciling => ("Warning: ", "is rebalancing"),
+        _ => return Ok(true),
+    };
+
+    let notice = format!("Consumer group '{group}' {condition}.");
+    if session.prints_kafkas_notices() {
+        writeln!(session.err, "\n{label}{notice}")?;
+    } else if !session.quiet() {
+        session.warn(notice);
+    }
+    Ok(true)
+}
