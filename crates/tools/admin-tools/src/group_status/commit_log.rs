@@ -27,6 +27,9 @@ struct CommitHistory {
     since_membership_change: usize,
 }
 
+/// The histories by group id, and then by the encoded topic and partition.
+type Histories = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>;
+
 /// Fills in the last commit times of groups without members. On failure they stay unknown.
 pub(super) async fn read_commit_times(
     admin: &Admin,
@@ -36,6 +39,7 @@ pub(super) async fn read_commit_times(
     if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
         return;
     }
+
     let (mut logs, error) = load::fetch_log_offsets(
         admin,
         &[CONSUMER_OFFSETS.to_owned()],
@@ -52,25 +56,26 @@ pub(super) async fn read_commit_times(
     else {
         return;
     };
+
+    // Kafka assigns a group to a partition of the offsets topic by the Java hash of its id.
     let partition_of = |group: &str| {
-        TopicPartition::new(
-            CONSUMER_OFFSETS,
-            hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32,
-        )
+        let hash = hash_code(group).checked_abs().unwrap_or(0);
+        TopicPartition::new(CONSUMER_OFFSETS, hash % logs.len() as i32)
     };
-    // Histories are keyed by group id, then by the encoded topic and partition.
-    let (mut histories, mut ranges) = (
-        BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>::new(),
-        BTreeMap::new(),
-    );
+
+    let mut histories = Histories::new();
+    let mut ranges = BTreeMap::new();
     for group in &groups {
         let partition = partition_of(&group.name);
         let log = logs[partition.partition as usize];
-        if let Some((start, end)) = log.start.zip(log.end).filter(|_| !log.is_empty()) {
+        if let (Some(start), Some(end)) = (log.start, log.end)
+            && !log.is_empty()
+        {
             ranges.insert(partition, start.max(end - TAIL_RECORDS)..end);
             histories.insert(group.name.clone().into_bytes(), BTreeMap::new());
         }
     }
+
     let mut visit = |_: &TopicPartition, record: &ConsumerRecord, _: Option<i64>| {
         replay(record, &mut histories);
         record.offset + 1
@@ -78,15 +83,15 @@ pub(super) async fn read_commit_times(
     let complete = scanner
         .scan(ranges, IsolationLevel::ReadUncommitted, &mut visit)
         .await;
-    for group in groups
-        .into_iter()
-        .filter(|group| complete.contains(&partition_of(&group.name)))
-    {
-        let own = histories
-            .remove(group.name.as_bytes())
-            .unwrap_or_default()
-            .into_values();
-        let mut latest = own
+
+    for group in groups {
+        if !complete.contains(&partition_of(&group.name)) {
+            continue;
+        }
+
+        let by_partition = histories.remove(group.name.as_bytes()).unwrap_or_default();
+        let mut latest = by_partition
+            .into_values()
             .max_by_key(|history| history.commits.last_ms())
             .unwrap_or_default();
         latest.commits.are_without_members =
@@ -97,18 +102,20 @@ pub(super) async fn read_commit_times(
 
 /// Adds an offsets-topic record to the histories. Keys start with the record type and group id;
 /// commit values start with the version and offset.
-fn replay(
-    record: &ConsumerRecord,
-    histories: &mut BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>,
-) -> Option<()> {
+fn replay(record: &ConsumerRecord, histories: &mut Histories) -> Option<()> {
     let mut key = record.key.as_deref()?;
-    let (record_type, length) = (key.try_get_i16().ok()?, key.try_get_u16().ok()?);
+    let record_type = key.try_get_i16().ok()?;
+    let length = key.try_get_u16().ok()?;
     let (group, partition) = key.split_at_checked(length.into())?;
     let histories = histories.get_mut(group)?;
+
+    // Types 0 and 1 are offset commits. The other types describe the group and its members.
     match (record_type, record.value.as_deref()) {
         (0 | 1, Some(value)) => {
             let offset = Some(value.get(2..)?.try_get_i64().ok()?);
             let history = histories.entry(partition.to_vec()).or_default();
+
+            // A commit that rewinds the offset is a reset.
             if offset >= history.offset {
                 history.commits.add(record.timestamp);
             }
@@ -116,10 +123,14 @@ fn replay(
             history.offset = offset;
             history.since_membership_change += 1;
         }
-        (0 | 1, None) => _ = histories.remove(partition),
-        _ => histories
-            .values_mut()
-            .for_each(|history| history.since_membership_change = 0),
+        (0 | 1, None) => {
+            histories.remove(partition);
+        }
+        _ => {
+            for history in histories.values_mut() {
+                history.since_membership_change = 0;
+            }
+        }
     }
     Some(())
 }

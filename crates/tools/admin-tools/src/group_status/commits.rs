@@ -29,10 +29,10 @@ pub(super) struct CommitTimes {
 impl CommitTimes {
     /// Records a commit. Callers skip commits that rewind an offset, because those are resets.
     pub(super) fn add(&mut self, at_ms: i64) {
-        if self
+        let is_separate = self
             .last_ms()
-            .is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS)
-        {
+            .is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS);
+        if is_separate {
             self.times.push(at_ms);
         }
         if self.times.len() > MAX_COMMITS_KEPT {
@@ -52,19 +52,19 @@ impl CommitTimes {
 
     /// Returns whether to read the offsets topic again, which is not done for an abandoned group.
     pub(super) fn needs_check(&self, now_ms: i64) -> bool {
-        let was_recent = |checked: i64| {
-            self.last_ms()
-                .is_some_and(|last| checked - last < 60 * self.timeout_ms())
+        let Some(checked_ms) = self.checked_ms else {
+            return true;
         };
-        let pause = |checked: i64| {
-            if self.have_stopped(checked) {
-                MIN_TIMEOUT_MS
-            } else {
-                RECHECK_MS
-            }
+
+        let pause_ms = if self.have_stopped(checked_ms) {
+            MIN_TIMEOUT_MS
+        } else {
+            RECHECK_MS
         };
-        self.checked_ms
-            .is_none_or(|checked| now_ms - checked >= pause(checked) && was_recent(checked))
+        let was_recent = self
+            .last_ms()
+            .is_some_and(|last| checked_ms - last < 60 * self.timeout_ms());
+        now_ms - checked_ms >= pause_ms && was_recent
     }
 
     pub(super) fn last_ms(&self) -> Option<i64> {
@@ -73,15 +73,17 @@ impl CommitTimes {
 
     /// Estimates the commit interval from the second longest gap; the longest may be a restart.
     pub(super) fn interval_ms(&self) -> Option<i64> {
+        if self.times.len() < MIN_COMMITS_FOR_INTERVAL {
+            return None;
+        }
+
         let mut gaps: Vec<i64> = self
             .times
             .windows(2)
             .map(|pair| pair[1] - pair[0])
             .collect();
         gaps.sort_unstable();
-        gaps.into_iter()
-            .nth_back(1)
-            .filter(|_| self.times.len() >= MIN_COMMITS_FOR_INTERVAL)
+        gaps.into_iter().nth_back(1)
     }
 
     /// Returns how long the group may go without a commit. Checkpoints can be many minutes apart.
@@ -89,7 +91,7 @@ impl CommitTimes {
         MIN_TIMEOUT_MS.max(3 * self.interval_ms().unwrap_or(0))
     }
 
-    /// Returns whether the group used to commit regularly but has stopped.
+    /// Returns whether the group committed regularly and then stopped.
     pub(super) fn have_stopped(&self, now_ms: i64) -> bool {
         self.interval_ms().is_some()
             && self
@@ -102,6 +104,7 @@ impl CommitTimes {
         let Some((last, interval)) = self.last_ms().zip(self.interval_ms()) else {
             return false;
         };
+
         let known_until = self
             .checked_ms
             .filter(|checked| now_ms - checked < RECHECK_MS)

@@ -20,17 +20,17 @@ pub struct Note {
 
 /// Formats a duration with its two largest units: `40s`, `2h 5m`.
 pub fn duration_text(ms: i64) -> String {
-    let seconds = ms.max(0).unsigned_abs().div_ceil(1000);
-    match (
-        seconds / 86_400,
-        seconds / 3600 % 24,
-        seconds / 60 % 60,
-        seconds % 60,
-    ) {
-        (0, 0, 0, seconds) => format!("{seconds}s"),
-        (0, 0, minutes, seconds) => format!("{minutes}m {seconds}s"),
-        (0, hours, minutes, _) => format!("{hours}h {minutes}m"),
-        (days, hours, ..) => format!("{days}d {hours}h"),
+    let total_seconds = ms.max(0).unsigned_abs().div_ceil(1000);
+    let days = total_seconds / 86_400;
+    let hours = total_seconds / 3600 % 24;
+    let minutes = total_seconds / 60 % 60;
+    let seconds = total_seconds % 60;
+
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{seconds}s"),
+        (0, 0, _) => format!("{minutes}m {seconds}s"),
+        (0, _, _) => format!("{hours}h {minutes}m"),
+        _ => format!("{days}d {hours}h"),
     }
 }
 
@@ -72,18 +72,15 @@ impl GroupStatus {
             None => "lag unknown".to_owned(),
             Some(_) => format!("lag {}", lag.text()),
         };
-        let behind = self
-            .lag_ms()
-            .filter(|ms| *ms > 0)
-            .map(|ms| format!(", {} behind", duration_text(ms)));
-        let deleted = (self.is_inspected && self.deleted() > 0)
-            .then(|| format!(", {} deleted", self.deleted()));
-        format!(
-            "{}, {lag}{}{}",
-            self.label(),
-            behind.unwrap_or_default(),
-            deleted.unwrap_or_default()
-        )
+
+        let mut summary = format!("{}, {lag}", self.label());
+        if let Some(ms @ 1..) = self.lag_ms() {
+            summary += &format!(", {} behind", duration_text(ms));
+        }
+        if self.is_inspected && self.deleted() > 0 {
+            summary += &format!(", {} deleted", self.deleted());
+        }
+        summary
     }
 
     /// Formats the estimated catch-up time, or a dash if the lag is not shrinking.
@@ -103,6 +100,7 @@ impl GroupStatus {
             (None, Some(producer_id)) => format!("a transaction of producer {producer_id}"),
             (None, None) => "an open transaction".to_owned(),
         };
+
         let age = it
             .transaction_age_ms(self.sampled_ms)
             .map(|ms| format!(", open for {}", duration_text(ms)));
@@ -125,131 +123,102 @@ impl GroupStatus {
 
     /// Returns the notes, the most important first.
     pub fn notes(&self) -> Vec<Note> {
-        let (status, mut notes) = (self.status(), Vec::new());
         if !self.is_inspected {
-            return notes;
+            return Vec::new();
         }
-        let mut add = |severity, message: String, advice| {
-            notes.push(Note {
-                severity,
-                message,
-                advice,
-            })
-        };
-        let ago = self.last_commit_age_ms().map(duration_text);
-        if let (Status::Stalled, Some((ms, partition))) = (status, self.stalled_partition()) {
-            let message = format!(
-                "This group is stalled: its offset in {partition} has not moved for {}.",
-                duration_text(ms)
-            );
-            add(
-                "problem",
-                message,
-                "Check its next record and the application's logs.",
-            );
-        }
-        if let (Status::Stopped, Some(ago)) = (status, &ago) {
-            let message = format!(
-                "This group has stopped: it has unread records, and its last commit was {ago} ago."
-            );
-            add(
-                "warning",
-                message,
-                "Restart its application, or delete the group if it is no longer needed.",
-            );
-        }
-        if let Some(transaction) = self
-            .blocking_transaction()
-            .filter(|_| !matches!(status, Status::Inactive | Status::Stopped))
-        {
-            let severity = if status == Status::Blocked {
-                "warning"
-            } else {
-                "info"
-            };
-            add(
-                severity,
-                format!("This group is waiting for {transaction}."),
-                "It continues when that producer commits or aborts.",
-            );
-        }
-        if let Some(text) = self.deleted_records_text() {
-            add(
-                "warning",
-                format!("{}{}.", text[..1].to_uppercase(), &text[1..]),
-                "Its auto.offset.reset decides where it continues.",
-            );
-        }
-        for (message, advice) in self.unknown_lag_reasons() {
-            add("warning", message, advice);
-        }
-        if let count @ 1.. = self
-            .positions()
-            .filter(|it| it.next == NextRecord::Unknown && it.unread() > Some(0))
-            .count()
-        {
-            let message = format!(
-                "The age of the next record is unknown in {}.",
-                pluralize(count, "partition")
-            );
-            add(
-                "info",
-                message,
-                "Fetching it needs Read on the topic, and is skipped if it takes too long.",
-            );
-        }
-        if self.commits_without_members()
-            && status != Status::Stopped
-            && (status != Status::CaughtUp || self.commits.interval_ms().is_some())
-        {
-            let last = ago.map_or_else(
-                || "at an unknown time".to_owned(),
-                |ago| format!("{ago} ago"),
-            );
-            let advice = if self.runs_without_members() {
-                ""
-            } else {
-                "It is unknown whether an application is running."
-            };
-            add(
-                "info",
-                format!("Its offsets are committed without members, last {last}."),
-                advice,
-            );
-        }
+
+        let status = self.status();
+        let mut notes = Vec::new();
+        notes.extend(self.no_progress_note(status));
+        notes.extend(self.transaction_note(status));
+        notes.extend(self.deleted_records_note());
+        notes.extend(self.unknown_lag_notes());
+        notes.extend(self.unknown_age_note());
+        notes.extend(self.no_members_note(status));
         notes
     }
 
-    /// Returns the reasons why the lag may be higher than it seems, each with advice.
-    fn unknown_lag_reasons(&self) -> Vec<(String, &'static str)> {
-        let count = |applies: fn(&Position) -> bool| match self
-            .positions()
-            .filter(|it| applies(it))
-            .count()
-        {
-            0 => None,
-            count => Some(pluralize(count, "partition")),
+    fn no_progress_note(&self, status: Status) -> Option<Note> {
+        match status {
+            Status::Stalled => {
+                let (ms, partition) = self.stalled_partition()?;
+                let message = format!(
+                    "This group is stalled: its offset in {partition} has not moved for {}.",
+                    duration_text(ms)
+                );
+                Some(Note {
+                    severity: "problem",
+                    message,
+                    advice: "Check its next record and the application's logs.",
+                })
+            }
+            Status::Stopped => {
+                let ago = duration_text(self.last_commit_age_ms()?);
+                let message = format!(
+                    "This group has stopped: it has unread records, and its last commit was {ago} \
+                     ago."
+                );
+                Some(Note {
+                    severity: "warning",
+                    message,
+                    advice: "Restart its application, or delete the group if it is no longer \
+                             needed.",
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn transaction_note(&self, status: Status) -> Option<Note> {
+        let severity = match status {
+            Status::Inactive | Status::Stopped => return None,
+            Status::Blocked => "warning",
+            _ => "info",
         };
-        let mut parts = Vec::new();
-        if let Some(partitions) = count(|it| it.offset_lag().is_some_and(i64::is_negative)) {
+
+        let transaction = self.blocking_transaction()?;
+        Some(Note {
+            severity,
+            message: format!("This group is waiting for {transaction}."),
+            advice: "It continues when that producer commits or aborts.",
+        })
+    }
+
+    fn deleted_records_note(&self) -> Option<Note> {
+        let text = self.deleted_records_text()?;
+        Some(Note {
+            severity: "warning",
+            message: format!("{}{}.", text[..1].to_uppercase(), &text[1..]),
+            advice: "Its auto.offset.reset decides where it continues.",
+        })
+    }
+
+    /// Returns the reasons why the lag may be higher than it seems.
+    fn unknown_lag_notes(&self) -> Vec<Note> {
+        let mut notes = Vec::new();
+
+        let is_past_end = |it: &Position| it.offset_lag().is_some_and(i64::is_negative);
+        if let Some(partitions) = self.partition_count_text(is_past_end) {
+            let message = format!("This group has committed past the end of {partitions}.");
             let advice = "The topic was created again or has lost records, and the group may skip \
                           new ones. Reset its offsets.";
-            parts.push((
-                format!("This group has committed past the end of {partitions}."),
+            notes.push(Note {
+                severity: "warning",
+                message,
                 advice,
-            ));
+            });
         }
-        if let Some(partitions) = count(|it| it.log.end.is_none()) {
-            parts.push((
-                format!("The lag in {partitions} is unknown."),
-                "No leader has responded, or you may not describe the topic.",
-            ));
+
+        if let Some(partitions) = self.partition_count_text(|it| it.log.end.is_none()) {
+            notes.push(Note {
+                severity: "warning",
+                message: format!("The lag in {partitions} is unknown."),
+                advice: "No leader has responded, or you may not describe the topic.",
+            });
         }
-        if let Some(topic) = self
-            .uncommitted
-            .keys()
-            .next()
-            .filter(|_| self.unread().is_some())
+
+        if let Some(topic) = self.uncommitted.keys().next()
+            && self.unread().is_some()
         {
             let partitions = pluralize(self.uncommitted.values().sum(), "partition");
             let others = if self.uncommitted.len() > 1 {
@@ -257,58 +226,113 @@ impl GroupStatus {
             } else {
                 ""
             };
-            parts.push((
-                format!(
-                    "The lag leaves out {partitions} of '{topic}'{others}, where the group has \
-                     never committed."
-                ),
-                "",
-            ));
+            let message = format!(
+                "The lag leaves out {partitions} of '{topic}'{others}, where the group has never \
+                 committed."
+            );
+            notes.push(Note {
+                severity: "warning",
+                message,
+                advice: "",
+            });
         }
-        parts
+
+        notes
+    }
+
+    fn unknown_age_note(&self) -> Option<Note> {
+        let is_unknown = |it: &Position| it.next == NextRecord::Unknown && it.unread() > Some(0);
+        let partitions = self.partition_count_text(is_unknown)?;
+
+        Some(Note {
+            severity: "info",
+            message: format!("The age of the next record is unknown in {partitions}."),
+            advice: "Fetching it needs Read on the topic, and is skipped if it takes too long.",
+        })
+    }
+
+    fn no_members_note(&self, status: Status) -> Option<Note> {
+        let is_relevant = match status {
+            Status::Stopped => false,
+            Status::CaughtUp => self.commits.interval_ms().is_some(),
+            _ => true,
+        };
+        if !is_relevant || !self.commits_without_members() {
+            return None;
+        }
+
+        let last = match self.last_commit_age_ms() {
+            Some(ms) => format!("{} ago", duration_text(ms)),
+            None => "at an unknown time".to_owned(),
+        };
+        let message = format!("Its offsets are committed without members, last {last}.");
+        let advice = if self.runs_without_members() {
+            ""
+        } else {
+            "It is unknown whether an application is running."
+        };
+        Some(Note {
+            severity: "info",
+            message,
+            advice,
+        })
+    }
+
+    /// Returns a string such as `3 partitions`, or `None` if the condition applies to none.
+    fn partition_count_text(&self, applies: fn(&Position) -> bool) -> Option<String> {
+        let count = self.positions().filter(|it| applies(it)).count();
+        (count > 0).then(|| pluralize(count, "partition"))
     }
 
     /// Returns why a reset of this group may have no effect.
     pub(crate) fn reset_warning(&self) -> Option<String> {
+        if !self.commits_without_members() {
+            return None;
+        }
+
         let name = &self.name;
-        let subject = match self
-            .last_commit_age_ms()
-            .filter(|_| self.runs_without_members())
-        {
-            Some(ms) => format!(
+        let subject = match self.last_commit_age_ms() {
+            Some(ms) if self.runs_without_members() => format!(
                 "group '{name}' has no members, but is committing offsets (last {} ago)",
                 duration_text(ms)
             ),
-            None => format!("group '{name}' has offsets that were committed without joining it"),
+            _ => format!("group '{name}' has offsets that were committed without joining it"),
         };
         let effect = "an application that stores its own offsets, such as Flink, ignores a reset \
                       unless it restarts without its checkpoint";
-        self.commits_without_members()
-            .then(|| format!("{subject}; {effect}"))
+        Some(format!("{subject}; {effect}"))
     }
 
     /// Returns the fields that `--status` adds to a group in JSON.
     pub(crate) fn json(&self) -> Value {
         json!({
-            "status": self.status().name(), "unread": self.lag().total, "lagSeconds": ms_to_seconds(self.lag_ms()), "deletedUnread": self.deleted(),
-            "commitsWithoutMembers": self.commits_without_members(), "secondsSinceCommit": ms_to_seconds(self.last_commit_age_ms()), "notes": self.notes(),
+            "status": self.status().name(),
+            "unread": self.lag().total,
+            "lagSeconds": ms_to_seconds(self.lag_ms()),
+            "deletedUnread": self.deleted(),
+            "commitsWithoutMembers": self.commits_without_members(),
+            "secondsSinceCommit": ms_to_seconds(self.last_commit_age_ms()),
+            "notes": self.notes(),
         })
     }
 
     /// Returns the fields that `--status` adds to a partition in JSON.
-    pub(crate) fn partition_json(&self, it: &PartitionStatus) -> Value {
-        let (position, id) = (
-            &it.position,
-            it.transaction
-                .as_ref()
-                .map(|transaction| &transaction.transactional_id),
-        );
-        let transaction = position.is_blocked().then(|| {
-            json!({"transactionalId": id, "producerId": position.blocking_producer_id(), "openSeconds": ms_to_seconds(it.transaction_age_ms(self.sampled_ms))})
+    pub(crate) fn partition_json(&self, partition: &PartitionStatus) -> Value {
+        let position = &partition.position;
+        let blocked_by = position.is_blocked().then(|| {
+            json!({
+                "transactionalId": partition.transaction.as_ref().map(|it| &it.transactional_id),
+                "producerId": position.blocking_producer_id(),
+                "openSeconds": ms_to_seconds(partition.transaction_age_ms(self.sampled_ms)),
+            })
         });
+
         json!({
-            "logStartOffset": position.log.start, "unread": position.unread(), "lagSeconds": ms_to_seconds(position.lag_ms(self.sampled_ms)),
-            "deletedUnread": position.deleted(), "blockedBy": transaction,
+            "logStartOffset": position.log.start,
+            "unread": position.unread(),
+            "lagSeconds": ms_to_seconds(position.lag_ms(self.sampled_ms)),
+            "deletedUnread": position.deleted(),
+            "blockedBy": blocked_by,
         })
     }
 }

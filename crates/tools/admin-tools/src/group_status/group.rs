@@ -44,7 +44,7 @@ pub struct PartitionStatus {
     pub member: Option<usize>,
     /// The transaction that blocks the group on this partition, if its coordinator identified it.
     pub(super) transaction: Option<OpenTransaction>,
-    pub(super) wait: Option<StallPeriod>,
+    pub(super) stall: Option<StallPeriod>,
 }
 
 #[derive(Clone, Debug)]
@@ -81,6 +81,7 @@ impl From<ConsumerGroupDescription> for GroupStatus {
         } else {
             "consumer"
         };
+
         GroupStatus {
             members: Some(members.collect()),
             ..GroupStatus::new(
@@ -100,19 +101,18 @@ impl GroupStatus {
         protocol: String,
         state: GroupState,
     ) -> GroupStatus {
-        let (partitions, uncommitted, commits, trend) = Default::default();
         GroupStatus {
             name,
             kind,
             protocol,
             state,
             members: None,
-            partitions,
-            uncommitted,
+            partitions: Vec::new(),
+            uncommitted: BTreeMap::new(),
             is_inspected: false,
             sampled_ms: SystemClock::new().now_ms(),
-            commits,
-            trend,
+            commits: CommitTimes::default(),
+            trend: Trend::default(),
         }
     }
 
@@ -125,13 +125,11 @@ impl GroupStatus {
     }
 
     pub(super) fn partition(&self, partition: &TopicPartition) -> Option<&PartitionStatus> {
-        Some(
-            &self.partitions[self
-                .partitions
-                .binary_search_by(|(other, _)| other.cmp(partition))
-                .ok()?]
-            .1,
-        )
+        let index = self
+            .partitions
+            .binary_search_by(|(other, _)| other.cmp(partition))
+            .ok()?;
+        Some(&self.partitions[index].1)
     }
 
     pub(crate) fn positions(&self) -> impl Iterator<Item = &Position> + Clone {
@@ -171,10 +169,8 @@ impl GroupStatus {
     /// Returns the total lag as Kafka's tool computes it.
     pub(crate) fn offset_lag(&self) -> Lag {
         // A partition that never had a record has no lag, even without a committed offset.
-        Lag::sum(
-            self.positions()
-                .map(|it| it.offset_lag().or(it.log.end.filter(|end| *end == 0))),
-        )
+        let lag = |it: &Position| it.offset_lag().or(it.log.end.filter(|end| *end == 0));
+        Lag::sum(self.positions().map(lag))
     }
 
     /// Returns the sum of the lags that [`GroupStatus::lag_in`] returns.
@@ -182,6 +178,7 @@ impl GroupStatus {
         if !self.is_inspected {
             return self.offset_lag();
         }
+
         let is_unknown =
             |it: &Position| it.unread().is_none() || it.offset_lag().is_some_and(i64::is_negative);
         let is_partial = self.partitions.is_empty()
@@ -211,6 +208,7 @@ impl GroupStatus {
             .reduce(i64::saturating_add)
     }
 
+    /// Returns the number of offsets that were deleted before the group read them.
     pub fn deleted(&self) -> i64 {
         self.positions()
             .map(Position::deleted)
@@ -219,25 +217,22 @@ impl GroupStatus {
 
     /// Returns the age of the oldest unread record that is known.
     pub fn lag_ms(&self) -> Option<i64> {
-        Position::max_lag_ms(
-            self.positions().filter(|it| it.committed.is_some()),
-            self.sampled_ms,
-        )
+        let committed = self.positions().filter(|it| it.committed.is_some());
+        Position::max_lag_ms(committed, self.sampled_ms)
     }
 
     pub fn rates(&self) -> Rates {
-        let rates = self.trend.rates(self.commits.interval_ms());
+        let mut rates = self.trend.rates(self.commits.interval_ms());
+
         // Progress on other partitions must not hide a stuck one.
         let is_stuck = self.partitions.iter().any(|(_, it)| {
-            it.wait
-                .is_some_and(|wait| self.sampled_ms - wait.since_ms >= self.commits.timeout_ms())
+            it.stall
+                .is_some_and(|stall| self.sampled_ms - stall.since_ms >= self.commits.timeout_ms())
         });
-        Rates {
-            seconds_to_catch_up: rates
-                .seconds_to_catch_up
-                .filter(|seconds| *seconds > 0.0 || !is_stuck),
-            ..rates
+        if is_stuck {
+            rates.seconds_to_catch_up = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
         }
+        rates
     }
 
     pub fn lag_graph(&self) -> String {

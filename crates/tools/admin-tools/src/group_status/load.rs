@@ -45,17 +45,17 @@ pub const ALL_OFFSETS: &[OffsetQuery] = &[
 
 /// Lists groups, sorted, without members or offsets. On error, the list may be partial.
 pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
-    let mut listed = match admin.list_groups(&ListGroupsFilter::default()).await {
+    let listed = match admin.list_groups(&ListGroupsFilter::default()).await {
         Ok(listed) => listed,
         Err(error) => return (Vec::new(), Some(error)),
     };
-    listed
-        .groups
-        .shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    listed
-        .groups
-        .dedup_by(|one, other| one.group_id == other.group_id);
-    let groups = listed.groups.into_iter().map(|it| {
+    let first_error = listed.errors.into_iter().next().map(|(_, error)| error);
+
+    let mut listings = listed.groups;
+    listings.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listings.dedup_by(|one, other| one.group_id == other.group_id);
+
+    let groups = listings.into_iter().map(|it| {
         GroupStatus::new(
             it.group_id,
             it.type_.unwrap_or(GroupType::Classic),
@@ -63,10 +63,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
             it.state.unwrap_or(GroupState::Unknown),
         )
     });
-    (
-        groups.collect(),
-        listed.errors.into_iter().next().map(|(_, error)| error),
-    )
+    (groups.collect(), first_error)
 }
 
 impl GroupStatus {
@@ -84,19 +81,14 @@ fn names(groups: &[GroupStatus], is_wanted: fn(&GroupStatus) -> bool) -> Vec<Str
         .collect()
 }
 
+/// Returns the state and the members of each group, with one call for each type of group.
 async fn describe(
     admin: &Admin,
     groups: &[GroupStatus],
 ) -> Results<String, (GroupState, Vec<Member>)> {
-    let member = |id, client_id, host, instance_id, assignment| Member {
-        id,
-        client_id,
-        host,
-        instance_id,
-        assignment,
-    };
     let mut all = Results::new();
     let mut classic = names(groups, |it| !it.has_consumer_protocol());
+
     let consumers = names(groups, |it| {
         it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer)
     });
@@ -105,72 +97,58 @@ async fn describe(
             // The assignments cannot be decoded; describe it as a classic group to get its state.
             Err(error) if error.is(ErrorCode::UnknownServerError) => classic.push(name),
             group => {
-                _ = all.insert(
-                    name,
-                    group
-                        .map(GroupStatus::from)
-                        .map(|group| (group.state, group.members.unwrap_or_default())),
-                )
+                let described = group
+                    .map(GroupStatus::from)
+                    .map(|group| (group.state, group.members.unwrap_or_default()));
+                all.insert(name, described);
             }
         }
     }
+
     for (name, group) in admin.describe_classic_groups(&classic).await {
         let described = group.map(|group| {
-            let members = group.members.into_iter().map(|it| {
-                member(
-                    it.member_id,
-                    it.client_id,
-                    it.host,
-                    it.group_instance_id,
-                    [].into(),
-                )
+            let members = group.members.into_iter().map(|it| Member {
+                id: it.member_id,
+                client_id: it.client_id,
+                host: it.host,
+                instance_id: it.group_instance_id,
+                assignment: BTreeSet::new(),
             });
             (group.state, members.collect())
         });
         all.insert(name, described);
     }
-    for (name, group) in admin
-        .describe_share_groups(&names(groups, |it| it.kind == GroupType::Share))
-        .await
-    {
+
+    let share = names(groups, |it| it.kind == GroupType::Share);
+    for (name, group) in admin.describe_share_groups(&share).await {
         let described = group.map(|group| {
-            (
-                group.state,
-                group
-                    .members
-                    .into_iter()
-                    .map(|it| member(it.member_id, it.client_id, it.host, None, it.assignment))
-                    .collect(),
-            )
+            let members = group.members.into_iter().map(|it| Member {
+                id: it.member_id,
+                client_id: it.client_id,
+                host: it.host,
+                instance_id: None,
+                assignment: it.assignment,
+            });
+            (group.state, members.collect())
         });
         all.insert(name, described);
     }
-    for (name, group) in admin
-        .describe_streams_groups(&names(groups, |it| it.kind == GroupType::Streams))
-        .await
-    {
+
+    let streams = names(groups, |it| it.kind == GroupType::Streams);
+    for (name, group) in admin.describe_streams_groups(&streams).await {
         let described = group.map(|group| {
-            let members = group
-                .members
-                .iter()
-                .map(|it| (it.clone(), member_partitions(&group, it)));
-            (
-                group.state,
-                members
-                    .map(|(it, assignment)| {
-                        member(
-                            it.member_id,
-                            it.client_id,
-                            it.host,
-                            it.instance_id,
-                            assignment,
-                        )
-                    })
-                    .collect(),
-            )
+            let members = group.members.iter().map(|it| Member {
+                id: it.member_id.clone(),
+                client_id: it.client_id.clone(),
+                host: it.host.clone(),
+                instance_id: it.instance_id.clone(),
+                assignment: member_partitions(&group, it),
+            });
+            (group.state, members.collect())
         });
         all.insert(name, described);
     }
+
     all
 }
 
@@ -186,33 +164,37 @@ pub async fn load_members_and_offsets(
     admin: &Admin,
     groups: &mut [GroupStatus],
 ) -> Result<(), ClientError> {
-    let (mut described, mut result) = (describe(admin, groups).await, Ok(()));
+    let mut described = describe(admin, groups).await;
+
+    let mut result = Ok(());
     for group in groups.iter_mut() {
         match described.remove(&group.name) {
-            Some(Ok((state, members))) => (group.state, group.members) = (state, Some(members)),
+            Some(Ok((state, members))) => {
+                group.state = state;
+                group.members = Some(members);
+            }
             Some(Err(error)) => keep_first_error(&mut result, error),
             None => {}
         }
     }
+
     result.and(offsets(admin, groups).await)
 }
 
 /// Loads committed offsets for already described groups. Returns the first error.
 pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
-    let mut committed = offsets_of_groups(
-        admin,
-        &names(groups, |it| {
-            it.members.is_some() && it.kind != GroupType::Share
-        }),
-    )
-    .await;
-    let shares = names(groups, |it| {
+    let others = names(groups, |it| {
+        it.members.is_some() && it.kind != GroupType::Share
+    });
+    let mut committed = offsets_of_groups(admin, &others).await;
+
+    let share = names(groups, |it| {
         it.members.is_some() && it.kind == GroupType::Share
-    })
-    .into_iter()
-    .map(|name| (name, None))
-    .collect_map();
-    let (mut shares, mut result) = (admin.list_share_group_offsets(&shares).await, Ok(()));
+    });
+    let all_partitions = share.into_iter().map(|name| (name, None)).collect_map();
+    let mut share_offsets = admin.list_share_group_offsets(&all_partitions).await;
+
+    let mut result = Ok(());
     for group in groups {
         let mut partitions = BTreeMap::<TopicPartition, PartitionStatus>::new();
         let mut add = |partition, offset, leader_epoch, share_lag| {
@@ -221,27 +203,36 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
                 share_lag,
                 ..Position::default()
             };
-            partitions.insert(
-                partition,
-                PartitionStatus {
-                    position,
-                    leader_epoch,
-                    ..PartitionStatus::default()
-                },
-            );
+            let status = PartitionStatus {
+                position,
+                leader_epoch,
+                ..PartitionStatus::default()
+            };
+            partitions.insert(partition, status);
         };
-        match (committed.remove(&group.name), shares.remove(&group.name)) {
-            (Some(Ok(offsets)), _) => successful_results(offsets)
-                .for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
-            (_, Some(Ok(offsets))) => successful_results(offsets)
-                .for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
+
+        match (
+            committed.remove(&group.name),
+            share_offsets.remove(&group.name),
+        ) {
+            (Some(Ok(offsets)), _) => {
+                for (partition, it) in successful_results(offsets) {
+                    add(partition, it.offset, it.leader_epoch, None);
+                }
+            }
+            (_, Some(Ok(offsets))) => {
+                for (partition, it) in successful_results(offsets) {
+                    add(partition, it.start_offset, None, it.lag);
+                }
+            }
             (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first_error(&mut result, error),
             (None, None) => {}
         }
+
         for (index, member) in group.members().iter().enumerate() {
-            member.assignment.iter().for_each(|partition| {
-                partitions.entry(partition.clone()).or_default().member = Some(index)
-            });
+            for partition in &member.assignment {
+                partitions.entry(partition.clone()).or_default().member = Some(index);
+            }
         }
         group.partitions = partitions.into_iter().collect();
     }
@@ -263,9 +254,7 @@ pub(crate) async fn fetch_log_offsets(
     is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),
     queries: &[OffsetQuery],
 ) -> (LogOffsetsByTopic, Option<ClientError>) {
-    let (mut logs, mut partitions, mut first_error) =
-        (LogOffsetsByTopic::new(), BTreeSet::new(), None);
-    // Cache the leaders meanwhile, which saves `list_offsets` a round trip.
+    // Cache the leaders while the topics are described, which saves `list_offsets` a round trip.
     let first_partitions: Vec<TopicPartition> = topics
         .iter()
         .map(|topic| TopicPartition::new(topic, 0))
@@ -274,51 +263,57 @@ pub(crate) async fn fetch_log_offsets(
         admin.describe_topics(topics),
         admin.cluster().leaders(&first_partitions)
     );
+
+    let mut logs = LogOffsetsByTopic::new();
+    let mut partitions = BTreeSet::new();
+    let mut first_error = None;
     for (topic, description) in described {
         match description {
             Ok(description) => {
-                let led = description
+                let with_leader = description
                     .partitions
                     .iter()
                     .filter(|it| it.leader.is_some())
                     .map(|it| TopicPartition::new(&topic, it.partition));
-                partitions.extend(led.filter(is_wanted));
+                partitions.extend(with_leader.filter(is_wanted));
                 logs.insert(
                     topic,
                     vec![LogOffsets::default(); description.partitions.len()],
                 );
             }
-            Err(error) => _ = first_error.get_or_insert(error),
+            Err(error) => {
+                first_error.get_or_insert(error);
+            }
         }
     }
-    // The last stable offset is the third query. If it were older than the end offset, the
-    // difference would look like an open transaction.
+
+    // Two queries run at a time, so the third, for the last stable offset, runs after the one for
+    // the end offset. If it were older, the difference would look like an open transaction.
     for pair in queries.chunks(2) {
         let (first, second) = tokio::join!(
             run_query(admin, &partitions, pair.first()),
             run_query(admin, &partitions, pair.get(1))
         );
-        let results = pair
-            .iter()
-            .zip([first, second])
-            .flat_map(|(query, listed)| listed.into_iter().map(move |result| (query.2, result)));
-        for (field, (partition, listed)) in results {
-            match (
-                listed,
-                logs.get_mut(&partition.topic)
-                    .and_then(|logs| logs.get_mut(partition.partition as usize)),
-            ) {
-                (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
-                (Ok(_), None) => {}
-                (Err(error), _) => {
-                    // Skip this partition in later queries, so that an unresponsive leader times
-                    // out only once.
-                    partitions.remove(&partition);
-                    first_error.get_or_insert(error);
+
+        for (&(_, _, field), results) in pair.iter().zip([first, second]) {
+            for (partition, listed) in results {
+                let log = logs
+                    .get_mut(&partition.topic)
+                    .and_then(|logs| logs.get_mut(partition.partition as usize));
+                match (listed, log) {
+                    (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
+                    (Ok(_), None) => {}
+                    (Err(error), _) => {
+                        // Skip this partition in later queries, so that an unresponsive leader
+                        // times out only once.
+                        partitions.remove(&partition);
+                        first_error.get_or_insert(error);
+                    }
                 }
             }
         }
     }
+
     (logs, first_error)
 }
 
@@ -330,6 +325,7 @@ async fn run_query(
     let Some(&(spec, isolation, _)) = query else {
         return Results::new();
     };
+
     let specs = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))

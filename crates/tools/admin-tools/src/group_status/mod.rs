@@ -23,20 +23,21 @@ pub use explain::{Note, duration_text};
 pub use group::{GroupStatus, Member, PartitionStatus};
 pub use status::Status;
 pub use trend::Rates;
-pub use update::{DetailLevel, GroupSampler};
-pub use update::{LookupLimits, update};
+pub use update::{DetailLevel, GroupSampler, LookupLimits, update};
 
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
 
 /// Returns the status of every group that consumes these topics, restricted to those topics.
 pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
     let (mut groups, error) = load::list(admin).await;
-    error
-        .map_or(Ok(()), Err)
-        .context("cannot list the groups")?;
+    if let Some(error) = error {
+        return Err(error).context("cannot list the groups");
+    }
+
     load::load_members_and_offsets(admin, &mut groups).await?;
     let topics = topics.iter().map(String::as_str).collect();
     groups.retain_mut(|group| group.retain_topics(&topics));
+
     GroupSampler::new(DetailLevel::Status)
         .sample(admin, &mut groups)
         .await;
@@ -51,6 +52,7 @@ pub async fn reset_warnings(admin: &Admin, groups: Vec<ConsumerGroupDescription>
         .lookups
         .last_commits(admin, groups.iter_mut().collect())
         .await;
+
     groups
         .iter()
         .filter_map(GroupStatus::reset_warning)

@@ -47,30 +47,26 @@ impl PartitionStatus {
     /// Returns how long the partition has had unread records without progress. Unfetchable offsets
     /// may be transaction markers, so they count only after more offsets are appended.
     pub(super) fn stall_duration_ms(&self, now_ms: i64) -> Option<i64> {
-        let wait = self.wait?;
+        let stall = self.stall?;
         let has_records = self.position.next != NextRecord::Unknown
-            || self.position.readable_end() > wait.first_end;
-        has_records.then_some(now_ms - wait.since_ms)
+            || self.position.readable_end() > stall.first_end;
+        has_records.then_some(now_ms - stall.since_ms)
     }
 
     /// Returns the age of the transaction blocking this partition.
     pub(super) fn transaction_age_ms(&self, now_ms: i64) -> Option<i64> {
-        let start_ms = self
-            .transaction
-            .as_ref()
-            .and_then(|transaction| transaction.start_ms);
-        start_ms
-            .map(|start_ms| (now_ms - start_ms).max(0))
-            .or_else(|| self.position.lag_ms(now_ms))
+        match self.transaction.as_ref().and_then(|it| it.start_ms) {
+            Some(start_ms) => Some((now_ms - start_ms).max(0)),
+            None => self.position.lag_ms(now_ms),
+        }
     }
 }
 
 impl GroupStatus {
     /// Returns whether the application commits offsets without joining the group.
     pub fn commits_without_members(&self) -> bool {
-        self.members().is_empty()
-            && ((self.kind == GroupType::Classic && self.protocol.is_empty())
-                || self.commits.are_without_members)
+        let was_never_joined = self.kind == GroupType::Classic && self.protocol.is_empty();
+        self.members().is_empty() && (was_never_joined || self.commits.are_without_members)
     }
 
     /// Returns whether an application that commits without joining is known to be running.
@@ -93,10 +89,10 @@ impl GroupStatus {
 
     /// Returns the longest stall and its partition, if it exceeds the stall timeout.
     pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
-        let waits = self.partitions.iter().filter_map(|(partition, it)| {
+        let stalls = self.partitions.iter().filter_map(|(partition, it)| {
             Some((it.stall_duration_ms(self.sampled_ms)?, partition))
         });
-        waits
+        stalls
             .max()
             .filter(|(ms, _)| *ms >= self.commits.timeout_ms())
     }
@@ -111,24 +107,23 @@ impl GroupStatus {
 
     /// Returns whether the group has been observed too briefly to rule out a stall.
     pub fn may_be_stalled(&self) -> bool {
-        let is_open = |it: &PartitionStatus| {
-            it.wait.is_some_and(|wait| {
-                wait.began_earlier && self.sampled_ms - wait.since_ms < MIN_TIMEOUT_MS
+        let is_undecided = |it: &PartitionStatus| {
+            it.stall.is_some_and(|stall| {
+                stall.began_earlier && self.sampled_ms - stall.since_ms < MIN_TIMEOUT_MS
             })
         };
         self.partitions
             .iter()
-            .any(|(_, it)| it.member.is_some() && is_open(it))
+            .any(|(_, it)| it.member.is_some() && is_undecided(it))
     }
 
     /// Returns whether retention deleted records that a running group had not read. A single offset
     /// may be a transaction marker.
     pub fn is_losing_records(&self) -> bool {
-        let mut read = self
-            .partitions
+        self.partitions
             .iter()
-            .filter(|(_, it)| it.member.is_some() || self.runs_without_members());
-        read.any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))
+            .filter(|(_, it)| it.member.is_some() || self.runs_without_members())
+            .any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))
     }
 
     fn has_stopped(&self) -> bool {
@@ -137,26 +132,31 @@ impl GroupStatus {
         let mut readable = self.positions().filter(|it| !it.is_blocked());
         let has_old_records =
             readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
+
         self.commits.have_stopped(self.sampled_ms)
             && (self.commits.repeat_offsets
                 || has_old_records
                 || self.stalled_partition().is_some())
     }
 
+    /// Classifies the group. The first rule that applies decides.
     pub fn status(&self) -> Status {
         let lag = self.lag();
-        let is_running = !self.members().is_empty() || self.runs_without_members();
-        let is_old = |it: &PartitionStatus| {
-            it.transaction_age_ms(self.sampled_ms)
-                .is_none_or(|ms| ms >= BLOCKED_AFTER_MS)
-        };
         if lag.total.unwrap_or(0) == 0 {
-            if lag.is_partial {
+            return if lag.is_partial {
                 Status::Unknown
             } else {
                 Status::CaughtUp
-            }
-        } else if !is_running && self.last_commit_age_ms() > Some(ABANDONED_AFTER_MS) {
+            };
+        }
+
+        let is_running = !self.members().is_empty() || self.runs_without_members();
+        let is_blocked = self.blocked_partition().is_some_and(|(_, it)| {
+            it.transaction_age_ms(self.sampled_ms)
+                .is_none_or(|ms| ms >= BLOCKED_AFTER_MS)
+        });
+
+        if !is_running && self.last_commit_age_ms() > Some(ABANDONED_AFTER_MS) {
             Status::Inactive
         } else if self.has_stopped() {
             Status::Stopped
@@ -166,7 +166,7 @@ impl GroupStatus {
             && self.stalled_partition().is_some()
         {
             Status::Stalled
-        } else if self.blocked_partition().is_some_and(|(_, it)| is_old(it)) {
+        } else if is_blocked {
             Status::Blocked
         } else if is_running {
             Status::Active

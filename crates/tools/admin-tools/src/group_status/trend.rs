@@ -39,11 +39,11 @@ pub(super) struct Sample {
 pub(super) struct Trend(VecDeque<Sample>);
 
 impl Trend {
+    /// Adds a sample. It replaces the newest one if that came too soon after its predecessor.
     pub(super) fn add(&mut self, sample: Sample) {
-        let newest = |back: usize| self.0.iter().nth_back(back).map(|it| it.at_ms);
-        if newest(0)
-            .zip(newest(1))
-            .is_some_and(|(last, before)| last - before < MIN_SAMPLE_INTERVAL_MS)
+        let mut times = self.0.iter().rev().map(|it| it.at_ms);
+        if let (Some(last), Some(before)) = (times.next(), times.next())
+            && last - before < MIN_SAMPLE_INTERVAL_MS
         {
             self.0.pop_back();
         } else if self.0.len() == MAX_SAMPLES {
@@ -69,15 +69,19 @@ impl Trend {
         let Some(now) = self.0.back() else {
             return Rates::default();
         };
+
         let then = self.older_than(RATE_WINDOW_MS, now.at_ms).next();
         let rate = |sum: fn(&Sample) -> Option<i64>| {
-            Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now))
+            let then = then?;
+            let increase = sum(now)?.saturating_sub(sum(then)?).max(0);
+            Some(increase as f64 / seconds_between(then, now))
         };
+        let commit_interval_ms = COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0));
+
         Rates {
             consumed_per_second: rate(|it| it.consumed),
             produced_per_second: rate(|it| it.produced),
-            seconds_to_catch_up: self
-                .seconds_to_catch_up(now, COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0))),
+            seconds_to_catch_up: self.seconds_to_catch_up(now, commit_interval_ms),
         }
     }
 
@@ -86,42 +90,43 @@ impl Trend {
         if lag == 0 {
             return Some(0.0);
         }
+
+        // There is no estimate unless the group has consumed something recently.
         let recent = self
             .older_than(2 * commit_interval_ms, now.at_ms)
             .next()
             .filter(|it| it.consumed < now.consumed)?;
+
         // The group is keeping up if its lag is at most two commit intervals of records.
         if lag <= now.produced?.saturating_sub(recent.produced?) {
             return Some(0.0);
         }
+
+        // Extrapolate from the newest sample since which the lag has clearly shrunk.
         self.older_than(RATE_WINDOW_MS, now.at_ms).find_map(|then| {
-            let produced_per_second = now.produced?.saturating_sub(then.produced?).max(0) as f64
-                / seconds_between(then, now);
-            let (shrunk, noise) = (
-                (then.lag? - lag) as f64,
-                produced_per_second * commit_interval_ms as f64 / 1000.0,
-            );
-            (shrunk > 2.0 * noise).then(|| lag as f64 * seconds_between(then, now) / shrunk)
+            let seconds = seconds_between(then, now);
+            let produced = now.produced?.saturating_sub(then.produced?).max(0);
+            let produced_per_second = produced as f64 / seconds;
+
+            let noise = produced_per_second * commit_interval_ms as f64 / 1000.0;
+            let shrunk = (then.lag? - lag) as f64;
+            (shrunk > 2.0 * noise).then(|| lag as f64 * seconds / shrunk)
         })
     }
 
     /// Draws recent lag as a sparkline, with a space for unknown values.
     pub(super) fn graph(&self) -> String {
         const SPARKLINE_CHARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-        let lags = || {
-            self.0
-                .iter()
-                .skip(self.0.len().saturating_sub(GRAPH_SAMPLES))
-                .map(|it| it.lag)
+
+        let skipped = self.0.len().saturating_sub(GRAPH_SAMPLES);
+        let lags = self.0.iter().skip(skipped).map(|it| it.lag);
+        let max_lag = lags.clone().flatten().max().unwrap_or(0).max(1);
+
+        let bar = |lag: i64| {
+            let level = (lag as f64 / max_lag as f64 * 7.0).round() as usize;
+            SPARKLINE_CHARS[level % 8]
         };
-        let most = lags().flatten().max().unwrap_or(0).max(1);
-        lags()
-            .map(|lag| {
-                lag.map_or(' ', |lag| {
-                    SPARKLINE_CHARS[(lag as f64 / most as f64 * 7.0).round() as usize % 8]
-                })
-            })
-            .collect()
+        lags.map(|lag| lag.map_or(' ', bar)).collect()
     }
 }
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupType, ListTransactionsFilter};
-use ottla_client::internal::lag::{NextRecord, Position, Scanner};
+use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use tokio::time::timeout;
 
@@ -20,6 +21,7 @@ use super::trend::Sample;
 
 /// Samples further apart than this are not compared.
 const MAX_SAMPLE_INTERVAL_MS: i64 = 2 * MIN_TIMEOUT_MS;
+/// The default time limit for each kind of lookup.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time and byte limits per sample for each kind of lookup. Values beyond them stay unknown.
@@ -38,45 +40,38 @@ pub async fn update(
     previous: &[&GroupStatus],
     lookups: Option<&mut LookupLimits>,
 ) {
-    let (previous, now_ms) = (
-        previous
-            .iter()
-            .filter(|group| group.members.is_some())
-            .map(|group| (group.name.as_str(), *group))
-            .collect_map(),
-        SystemClock::new().now_ms(),
-    );
+    let previous = previous
+        .iter()
+        .filter(|group| group.members.is_some())
+        .map(|group| (group.name.as_str(), *group))
+        .collect_map();
+    let now_ms = SystemClock::new().now_ms();
+    let count_non_empty = |logs: &[LogOffsets]| logs.iter().filter(|log| !log.is_empty()).count();
     let non_empty = logs
         .iter()
-        .map(|(topic, logs)| {
-            (
-                topic.as_str(),
-                logs.iter().filter(|log| !log.is_empty()).count(),
-            )
-        })
+        .map(|(topic, logs)| (topic.as_str(), count_non_empty(logs)))
         .collect_map();
+
     for group in groups.iter_mut() {
         group.is_inspected = lookups.is_some();
         group.set_log_offsets(logs, previous.get(group.name.as_str()).copied(), now_ms);
         group.count_uncommitted(&non_empty);
     }
+
     if let Some(lookups) = lookups {
         lookups.next_records(admin, groups).await;
-        let _ = timeout(
-            with_latency_allowance(admin.cluster(), lookups.timeout),
-            lookup_transactions(admin, groups),
-        )
-        .await;
+
+        let limit = with_latency_allowance(admin.cluster(), lookups.timeout);
+        let _ = timeout(limit, lookup_transactions(admin, groups)).await;
+
+        let may_be_committing = groups
+            .iter_mut()
+            .filter(|it| it.commits_without_members() || it.unread() > Some(0));
         lookups
-            .last_commits(
-                admin,
-                groups
-                    .iter_mut()
-                    .filter(|it| it.commits_without_members() || it.unread() > Some(0))
-                    .collect(),
-            )
+            .last_commits(admin, may_be_committing.collect())
             .await;
     }
+
     for group in groups {
         group.track_progress(previous.get(group.name.as_str()).copied());
     }
@@ -85,7 +80,8 @@ pub async fn update(
 impl LookupLimits {
     /// Fetches the next unread records, prioritizing each group's largest lag and possible stalls.
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
-        let (mut first, mut rest) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut rest = Vec::new();
         for group in groups {
             let largest = group
                 .positions()
@@ -93,34 +89,34 @@ impl LookupLimits {
                 .max_by_key(|(_, it)| it.unread())
                 .map(|(index, _)| index);
             for (index, (partition, it)) in group.partitions.iter_mut().enumerate() {
-                if largest == Some(index) || it.wait.is_some() {
+                let queue = if largest == Some(index) || it.stall.is_some() {
                     &mut first
                 } else {
                     &mut rest
-                }
-                .push((&*partition, &mut it.position));
+                };
+                queue.push((&*partition, &mut it.position));
             }
         }
+
         let limit = with_latency_allowance(admin.cluster(), self.timeout);
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
         scanner.find_next_records(&mut first).await;
         scanner.find_next_records(&mut rest).await;
     }
 
+    /// Reads the last commit times of the groups without members that are due for a check.
     pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
         groups.retain(|it| {
             it.members().is_empty()
                 && it.kind != GroupType::Share
                 && it.commits.needs_check(it.sampled_ms)
         });
+
         // Use the short timeout even for a lag check, whose result does not depend on this.
         let limit = with_latency_allowance(admin.cluster(), self.timeout.min(REPORT_TIMEOUT));
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
-        let _ = timeout(
-            2 * limit,
-            commit_log::read_commit_times(admin, &mut scanner, groups),
-        )
-        .await;
+        let read = commit_log::read_commit_times(admin, &mut scanner, groups);
+        let _ = timeout(2 * limit, read).await;
     }
 }
 
@@ -128,12 +124,10 @@ impl LookupLimits {
 /// return every producer of the last day.
 async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
     let mut unnamed = BTreeMap::<i64, Vec<&mut Option<OpenTransaction>>>::new();
-    for (_, it) in groups
-        .iter_mut()
-        .flat_map(|group| &mut group.partitions)
-        .filter(|(_, it)| it.transaction.is_none())
-    {
-        if let Some(producer_id) = it.position.blocking_producer_id() {
+    for (_, it) in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+        if it.transaction.is_none()
+            && let Some(producer_id) = it.position.blocking_producer_id()
+        {
             unnamed
                 .entry(producer_id)
                 .or_default()
@@ -143,6 +137,7 @@ async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
     if unnamed.is_empty() {
         return;
     }
+
     let filter = ListTransactionsFilter {
         producer_ids: unnamed.keys().copied().collect(),
         ..Default::default()
@@ -154,6 +149,7 @@ async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
         .flatten()
         .map(|it| it.transactional_id)
         .collect();
+
     for (transactional_id, description) in admin.describe_transactions(&ids).await {
         let Ok(description) = description else {
             continue;
@@ -162,11 +158,9 @@ async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
             transactional_id,
             start_ms: description.transaction_start_time_ms,
         };
-        unnamed
-            .remove(&description.producer_id)
-            .into_iter()
-            .flatten()
-            .for_each(|transaction| *transaction = Some(found.clone()));
+        for transaction in unnamed.remove(&description.producer_id).unwrap_or_default() {
+            *transaction = Some(found.clone());
+        }
     }
 }
 
@@ -184,25 +178,29 @@ impl GroupStatus {
                 .get(&partition.topic)
                 .and_then(|logs| logs.get(partition.partition as usize));
             let before = previous.and_then(|previous| previous.partition(partition));
+
             it.position.set_log(
                 log.copied().unwrap_or_default(),
                 before.map(|before| &before.position),
             );
             let Some(before) = before else { continue };
+
             has_advanced |= it.position.committed > before.position.committed;
             if it.position.committed == before.position.committed
                 && it.member.is_some() == before.member.is_some()
             {
-                it.wait = before.wait;
+                it.stall = before.stall;
             }
             if it.position.next == before.position.next {
                 it.transaction.clone_from(&before.transaction);
             }
         }
+
         self.sampled_ms = now_ms;
-        if let Some(previous) = previous.filter(|it| {
-            self.members().is_empty() && now_ms - it.sampled_ms <= MAX_SAMPLE_INTERVAL_MS
-        }) {
+        if let Some(previous) = previous
+            && self.members().is_empty()
+            && now_ms - previous.sampled_ms <= MAX_SAMPLE_INTERVAL_MS
+        {
             self.commits = previous.commits.clone();
             if has_advanced {
                 self.commits.add(now_ms);
@@ -210,32 +208,34 @@ impl GroupStatus {
         }
     }
 
-    /// Counts partitions without commits. `non_empty` counts each topic's possibly non-empty
-    /// partitions.
+    /// Counts the partitions that may have records but have no committed offset. `non_empty` is the
+    /// number of partitions that may have records in each topic.
     fn count_uncommitted(&mut self, non_empty: &BTreeMap<&str, usize>) {
-        for same in self
+        let by_topic = self
             .partitions
-            .chunk_by(|(one, _), (other, _)| one.topic == other.topic)
-        {
-            let committed = same
+            .chunk_by(|(one, _), (other, _)| one.topic == other.topic);
+        for partitions in by_topic {
+            let topic = &partitions[0].0.topic;
+            let committed = partitions
                 .iter()
                 .filter(|(_, it)| it.position.committed.is_some() && !it.position.log.is_empty())
                 .count();
-            let topic = &same[0].0.topic;
-            if let Some(count @ 1..) = non_empty
-                .get(topic.as_str())
-                .map(|all| all.saturating_sub(committed))
+
+            if let Some(&total) = non_empty.get(topic.as_str())
+                && total > committed
             {
-                self.uncommitted.insert(topic.clone(), count);
+                self.uncommitted.insert(topic.clone(), total - committed);
             }
         }
     }
 
     /// Updates stall durations, and adds this sample to the trend.
     pub(super) fn track_progress(&mut self, previous: Option<&GroupStatus>) {
-        let (now_ms, has_members) = (self.sampled_ms, !self.members().is_empty());
+        let now_ms = self.sampled_ms;
+        let has_members = !self.members().is_empty();
         let began_earlier =
             previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
+
         for (_, it) in &mut self.partitions {
             let has_work = match it.position.next {
                 NextRecord::Readable(record) => record.retry_at_ms <= Some(now_ms),
@@ -244,24 +244,27 @@ impl GroupStatus {
             };
             // A group keeps the offsets of topics that its members no longer subscribe to.
             let is_read = it.member.is_some() || !has_members;
-            let new = StallPeriod {
+
+            let new_stall = StallPeriod {
                 since_ms: now_ms,
                 began_earlier,
                 first_end: it.position.readable_end(),
             };
-            it.wait = (has_work && is_read).then(|| it.wait.unwrap_or(new));
+            it.stall = (has_work && is_read).then(|| it.stall.unwrap_or(new_stall));
         }
+
         // Sums over different partitions are not comparable: an offline one would look like
         // progress.
         let known = |it: &Position| (it.committed.is_some(), it.log.end.is_some());
-        if let Some(previous) = previous.filter(|previous| {
-            previous
+        if let Some(previous) = previous
+            && previous
                 .positions()
                 .map(known)
                 .eq(self.positions().map(known))
-        }) {
+        {
             self.trend = previous.trend.clone();
         }
+
         let sum = |offset: fn(&Position) -> Option<i64>| {
             self.positions()
                 .filter_map(offset)
@@ -286,6 +289,7 @@ pub enum DetailLevel {
     EndOffsets,
     /// Also loads log start offsets, to detect deleted records.
     StartOffsets,
+    /// Also looks up next records, open transactions and last commits.
     Status,
 }
 
@@ -316,47 +320,33 @@ impl GroupSampler {
         admin: &Admin,
         groups: &mut [GroupStatus],
     ) -> Option<ClientError> {
-        let topics: Vec<String> = groups
-            .iter()
-            .flat_map(GroupStatus::topics)
-            .collect_set()
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
+        let topics = groups.iter().flat_map(GroupStatus::topics).collect_set();
+        let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
         let partitions = groups
             .iter()
             .flat_map(|group| &group.partitions)
             .map(|(partition, _)| partition)
             .collect_set();
-        let (is_full, queries) = match self.detail {
-            DetailLevel::EndOffsets => (false, load::END_OFFSET_QUERY),
-            DetailLevel::StartOffsets => (false, load::END_AND_START_QUERIES),
-            DetailLevel::Status => (true, load::ALL_OFFSETS),
+
+        let is_full = self.detail == DetailLevel::Status;
+        let queries = match self.detail {
+            DetailLevel::EndOffsets => load::END_OFFSET_QUERY,
+            DetailLevel::StartOffsets => load::END_AND_START_QUERIES,
+            DetailLevel::Status => load::ALL_OFFSETS,
         };
-        let (logs, error) = load::fetch_log_offsets(
-            admin,
-            &topics,
-            &|partition| is_full || partitions.contains(partition),
-            queries,
-        )
-        .await;
+        let is_wanted = |partition: &TopicPartition| is_full || partitions.contains(partition);
+        let (logs, error) = load::fetch_log_offsets(admin, &topics, &is_wanted, queries).await;
+
         let previous: Vec<&GroupStatus> = self.previous.values().collect();
-        update(
-            admin,
-            groups,
-            &logs,
-            &previous,
-            is_full.then_some(&mut self.lookups),
-        )
-        .await;
+        let lookups = is_full.then_some(&mut self.lookups);
+        update(admin, groups, &logs, &previous, lookups).await;
+
         let now_ms = SystemClock::new().now_ms();
         self.previous
             .retain(|_, group| now_ms - group.sampled_ms < MAX_SAMPLE_INTERVAL_MS);
-        self.previous.extend(
-            groups
-                .iter()
-                .map(|group| (group.name.clone(), group.clone())),
-        );
+        for group in groups {
+            self.previous.insert(group.name.clone(), group.clone());
+        }
         error
     }
 }
