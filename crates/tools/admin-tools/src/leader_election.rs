@@ -23,6 +23,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
+use super::group_tools::behavior::Behavior;
 use super::group_tools::partitions::check_existence;
 use super::json_file::{self, Node};
 
@@ -107,7 +108,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .as_ref()
             .filter(|_| options.has("path-to-json-file") && !session.compat())
         {
-            check_existence(session, admin, &named.iter().cloned().collect()).await?;
+            check_existence(
+                Behavior::of(session),
+                admin,
+                &named.iter().cloned().collect(),
+            )
+            .await?;
         }
         if election_type == ElectionType::Unclean {
             let what = match &partitions {

@@ -11,6 +11,7 @@ pub use crate::schemas::decisions::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };
 use ottla_admin_tools::acls::explain;
+use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::partitions::check_partitions;
 use ottla_admin_tools::group_tools::target::{self, CommittedOffsets, ResetTarget};
 use ottla_admin_tools::moves::guard::{self, Placement};
@@ -141,9 +142,18 @@ pub async fn plan_reset(
         named.unwrap_or_else(|| committed.keys().cloned().collect()),
     );
     let mut session = notices.session();
-    check_partitions(&session, admin, &partitions).await?;
-    let new =
-        target::new_offsets(&mut session, admin, group, &partitions, &target, &committed).await?;
+    let behavior = Behavior::of(&session);
+    check_partitions(behavior, admin, &partitions).await?;
+    let new = target::new_offsets(
+        &mut session,
+        behavior,
+        admin,
+        group,
+        &partitions,
+        &target,
+        &committed,
+    )
+    .await?;
     if matches!(kind, GroupType::Classic | GroupType::Consumer) {
         let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
         ottla_admin_tools::group_status::reset_warnings(

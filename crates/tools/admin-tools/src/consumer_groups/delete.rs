@@ -6,10 +6,12 @@ use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
 pub(super) async fn groups(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     servers: &str,
@@ -30,6 +32,7 @@ pub(super) async fn groups(
 
     deletion::run(
         session,
+        behavior,
         options,
         (admin, servers),
         Kind::Consumer,
@@ -41,10 +44,20 @@ pub(super) async fn groups(
 
 pub(super) async fn offsets(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
     let group = options.value("group")?.unwrap_or_default();
     let topics = options.values("topic");
-    delete_offsets::delete_for_topics(session, options, admin, Kind::Consumer, group, &topics).await
+    delete_offsets::delete_for_topics(
+        session,
+        behavior,
+        options,
+        admin,
+        Kind::Consumer,
+        group,
+        &topics,
+    )
+    .await
 }

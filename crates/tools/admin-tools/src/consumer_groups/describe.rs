@@ -15,10 +15,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::report::{print_members, print_offsets, print_states};
 use super::rows::{self, GroupMembers, Member};
 use super::selection::GroupSelection;
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, explain_error, group_ids};
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -26,7 +28,7 @@ pub(super) async fn run(
     let results = session
         .with_progress("Describing groups", admin.describe_consumer_groups(&ids))
         .await;
-    let (groups, exit) = if session.compat() {
+    let (groups, exit) = if behavior.stops_at_first_error {
         // Kafka's tool fails with the first error, and shows no group.
         let groups: Result<Vec<_>, _> = results.into_values().collect();
         (
@@ -40,16 +42,16 @@ pub(super) async fn run(
     let verbose = options.has("verbose");
     if options.has("members") {
         let groups: Vec<GroupMembers> = groups.into_iter().map(members).collect();
-        print_members(session, &groups, verbose)?;
+        print_members(session, behavior, &groups, verbose)?;
     } else if options.has("state") {
         let groups: Vec<rows::GroupState> = groups.into_iter().map(state).collect();
-        print_states(session, &groups, verbose)?;
+        print_states(session, behavior, &groups, verbose)?;
     } else {
-        let mut selection = GroupSelection::new(session, options, admin);
+        let mut selection = GroupSelection::new(session, behavior, options, admin);
         let groups = session
             .with_progress("Reading offsets", selection.sample_groups(groups))
             .await?;
-        print_offsets(session, &groups, verbose)?;
+        print_offsets(session, behavior, &groups, verbose)?;
     }
 
     Ok(exit)

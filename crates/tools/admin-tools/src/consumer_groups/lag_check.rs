@@ -19,6 +19,7 @@ use super::report::print_offsets;
 use super::rows;
 use super::selection::{GroupSelection, STATUS_FLAGS};
 use crate::group_status::{GroupStatus, duration_text};
+use crate::group_tools::behavior::Behavior;
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
 pub(super) const EXIT_UNKNOWN: Exit = Exit(3);
@@ -144,11 +145,12 @@ fn parse_duration_ms(options: &Options, flag: &str) -> Result<Option<i64>, Usage
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     limits: Option<LagLimits>,
 ) -> anyhow::Result<Exit> {
-    let mut selection = GroupSelection::new(session, options, admin);
+    let mut selection = GroupSelection::new(session, behavior, options, admin);
     let are_named = options.has("group");
     let groups = match limits {
         Some(limits) => wait_for_limits(session, admin, &mut selection, limits, are_named).await?,
@@ -159,7 +161,7 @@ pub(super) async fn run(
         }
     };
 
-    if let Err(error) = print(session, options, &groups) {
+    if let Err(error) = print(session, behavior, options, &groups) {
         if !is_broken_pipe(&error) {
             return Err(error);
         }
@@ -232,14 +234,19 @@ async fn wait_for_limits(
     sample
 }
 
-fn print(session: &mut Session, options: &Options, groups: &[GroupStatus]) -> anyhow::Result<()> {
+fn print(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+    groups: &[GroupStatus],
+) -> anyhow::Result<()> {
     if session.format() == Format::Plain && STATUS_FLAGS.iter().any(|flag| options.has(flag)) {
         for group in groups {
             let text = rows::status_text(group, None, false);
             session.out.write_all(text.as_bytes())?;
         }
     } else {
-        print_offsets(session, groups, options.has("verbose"))?;
+        print_offsets(session, behavior, groups, options.has("verbose"))?;
     }
     Ok(session.out.flush()?)
 }

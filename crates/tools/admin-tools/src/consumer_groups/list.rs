@@ -6,15 +6,17 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter};
 
 use super::rows;
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, list};
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     filter: &ListGroupsFilter,
 ) -> anyhow::Result<Exit> {
-    let (groups, exit) = list::groups(session, admin, filter).await?;
+    let (groups, exit) = list::groups(session, behavior, admin, filter).await?;
 
     let with_type = options.has("type");
     let with_state = options.has("state");

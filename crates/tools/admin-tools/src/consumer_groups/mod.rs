@@ -28,6 +28,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 use serde_json::json;
 
+use super::group_tools::behavior::Behavior;
 use super::group_tools::partitions::no_such_topic;
 use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, connection};
@@ -42,23 +43,27 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::parse_action(session, options)?;
+    let behavior = Behavior::of(session);
+    let action = options::parse_action(session, behavior, options)?;
     if action == Action::ValidateRegex {
-        return validate_regex(session, options);
+        return validate_regex(session, behavior, options);
     }
 
     let limits = LagLimits::read(options)?;
-    match execute(session, action, options, limits) {
+    match execute(session, behavior, action, options, limits) {
         Err(error) if limits.is_some() && !error.is::<Usage>() => {
             session.report(&error);
             Ok(lag_check::EXIT_UNKNOWN)
         }
-        result => group_tools::to_exit_code(session, Kind::Consumer, Exit::SUCCESS, result),
+        result => {
+            group_tools::to_exit_code(session, behavior, Kind::Consumer, Exit::SUCCESS, result)
+        }
     }
 }
 
 fn execute(
     session: &mut Session,
+    behavior: Behavior,
     action: Action,
     options: &Options,
     limits: Option<LagLimits>,
@@ -70,52 +75,59 @@ fn execute(
         Kind::Consumer.filter()
     };
     let target = if action == Action::ResetOffsets {
-        ResetTarget::read(session, options)?
+        ResetTarget::read(session, behavior, options)?
     } else {
         None
     };
 
     let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, options, admin, &filter).await,
-        Action::Describe => describe(session, options, admin, limits).await,
-        Action::Delete => delete::groups(session, options, admin, servers).await,
-        Action::DeleteOffsets => delete::offsets(session, options, admin).await,
-        Action::ResetOffsets => reset::run(session, options, admin, target.as_ref()).await,
+        Action::List => list::run(session, behavior, options, admin, &filter).await,
+        Action::Describe => describe(session, behavior, options, admin, limits).await,
+        Action::Delete => delete::groups(session, behavior, options, admin, servers).await,
+        Action::DeleteOffsets => delete::offsets(session, behavior, options, admin).await,
+        Action::ResetOffsets => {
+            reset::run(session, behavior, options, admin, target.as_ref()).await
+        }
         Action::ValidateRegex => Ok(Exit::SUCCESS),
     };
-    connection::with_admin(session, options, Kind::Consumer, run_action)
+    connection::with_admin(session, behavior, options, Kind::Consumer, run_action)
 }
 
 /// Runs the form of `--describe` that the flags select.
 async fn describe(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     limits: Option<LagLimits>,
 ) -> anyhow::Result<Exit> {
-    check_topics(session, options, admin).await?;
+    check_topics(behavior, options, admin).await?;
 
     if options.has("watch") {
-        watch::run(session, options, admin).await
+        watch::run(session, behavior, options, admin).await
     } else if selection::wants_status(options) {
-        lag_check::run(session, options, admin, limits).await
+        lag_check::run(session, behavior, options, admin, limits).await
     } else {
-        describe::run(session, options, admin).await
+        describe::run(session, behavior, options, admin).await
     }
 }
 
 /// Fails for a misspelled topic, which would otherwise look like one that no group reads.
-async fn check_topics(session: &Session, options: &Options, admin: &Admin) -> anyhow::Result<()> {
+async fn check_topics(behavior: Behavior, options: &Options, admin: &Admin) -> anyhow::Result<()> {
     for topic in options.values("topic") {
         let mut described = admin.describe_topics(&[topic.to_owned()]).await;
         if let Some(Err(error)) = described.remove(topic) {
-            return Err(no_such_topic(session, admin, topic, error).await);
+            return Err(no_such_topic(behavior, admin, topic, error).await);
         }
     }
     Ok(())
 }
 
-fn validate_regex(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn validate_regex(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+) -> anyhow::Result<Exit> {
     let expression = options.value("validate-regex")?.unwrap_or_default();
     let problem = regex_check::check(expression).err();
 
@@ -140,7 +152,7 @@ fn validate_regex(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     }
 
     // Kafka's tool exits with 0 even if the expression is invalid.
-    if problem.is_none() || (session.compat() && !is_json) {
+    if problem.is_none() || (!behavior.reports_failure_in_exit_code && !is_json) {
         Ok(Exit::SUCCESS)
     } else {
         Ok(Exit::FAILURE)

@@ -12,6 +12,7 @@ use crate::group_tools::arguments::{
     check_delete_offsets, check_describe, check_exclusive, reject_dry_run, require_groups,
     require_reset_target, require_servers, selected_action,
 };
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::reset_flags;
 
 const EXAMPLES: &str = r"Examples:
@@ -175,7 +176,11 @@ const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --exe
                                   and want to keep the current default behavior without prompting.";
 
 /// Checks the combination of flags, and returns the requested action.
-pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
     }
@@ -191,7 +196,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     options.conflict("watch", &["max", "max-age", "wait"])?;
 
     if !options.has("validate-regex") {
-        require_servers(session, options)?;
+        require_servers(session, behavior, options)?;
     }
     check_action_flags(session, options)?;
 
@@ -208,7 +213,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
             names.join(", ")
         )));
     };
-    if !session.compat() {
+    if behavior.checks_arguments_early {
         check_more_than_kafka(options, action)?;
     }
     Ok(action)

@@ -8,13 +8,15 @@ use ottla_client::admin::GroupState;
 
 use super::rows::{self, GroupMembers, GroupOffsets};
 use crate::group_status::GroupStatus;
+use crate::group_tools::behavior::Behavior;
 
 pub(super) fn print_offsets(
     session: &mut Session,
+    behavior: Behavior,
     groups: &[GroupStatus],
     verbose: bool,
 ) -> anyhow::Result<()> {
-    let kafkas_order = session.compat();
+    let kafkas_order = behavior.orders_partitions_by_member;
     match session.format() {
         Format::Json => {
             let offsets: Vec<GroupOffsets> = groups
@@ -34,7 +36,8 @@ pub(super) fn print_offsets(
         }
         Format::Plain => {
             for group in groups {
-                let exists = print_state_notice(session, &group.name, group.state.name())?;
+                let exists =
+                    print_state_notice(session, behavior, &group.name, group.state.name())?;
                 if exists && !group.partitions.is_empty() {
                     let text =
                         rows::offsets_plain(&GroupOffsets::new(group, kafkas_order), verbose);
@@ -59,6 +62,7 @@ pub(super) fn print_offsets(
 
 pub(super) fn print_members(
     session: &mut Session,
+    behavior: Behavior,
     groups: &[GroupMembers],
     verbose: bool,
 ) -> anyhow::Result<()> {
@@ -67,7 +71,7 @@ pub(super) fn print_members(
         Format::Table => rows::members_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
-                print_state_notice(session, &group.group, &group.state)?;
+                print_state_notice(session, behavior, &group.group, &group.state)?;
                 let text = rows::members_plain(group, verbose);
                 session.out.write_all(text.as_bytes())?;
             }
@@ -78,6 +82,7 @@ pub(super) fn print_members(
 
 pub(super) fn print_states(
     session: &mut Session,
+    behavior: Behavior,
     groups: &[rows::GroupState],
     verbose: bool,
 ) -> anyhow::Result<()> {
@@ -86,7 +91,7 @@ pub(super) fn print_states(
         Format::Table => rows::state_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
-                let exists = print_state_notice(session, &group.group, &group.state)?;
+                let exists = print_state_notice(session, behavior, &group.group, &group.state)?;
                 if exists {
                     let text = rows::state_plain(group, verbose);
                     session.out.write_all(text.as_bytes())?;
@@ -98,10 +103,15 @@ pub(super) fn print_states(
 }
 
 /// Prints a notice unless the group is stable. Returns whether the group exists.
-fn print_state_notice(session: &mut Session, group: &str, state: &str) -> io::Result<bool> {
+fn print_state_notice(
+    session: &mut Session,
+    behavior: Behavior,
+    group: &str,
+    state: &str,
+) -> io::Result<bool> {
     let (label, condition) = match GroupState::parse(state) {
         GroupState::Dead => {
-            if session.compat() {
+            if behavior.prints_problems_to_stdout {
                 writeln!(
                     session.out,
                     "\nError: Consumer group '{group}' does not exist."

@@ -16,6 +16,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::reset_warnings;
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::{self, NewOffsets};
@@ -26,23 +27,27 @@ use crate::group_tools::{Kind, explain_error, group_ids, other_group, stop_membe
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     target: Option<&ResetTarget>,
 ) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Consumer).await?;
     if let Some(target) = target {
-        ids = target.groups(session, options, admin, ids).await?;
+        ids = target
+            .groups(session, behavior, options, admin, ids)
+            .await?;
     }
 
     let reset = Reset {
+        behavior,
         options,
         admin,
         ids,
         target,
         execute: options.has("execute") && !options.has("dry-run"),
     };
-    if session.compat() {
+    if behavior.resets_groups_one_by_one {
         reset.run_like_kafka(session).await
     } else {
         reset.run(session).await
@@ -51,6 +56,7 @@ pub(super) async fn run(
 
 /// The reset that the command line asks for.
 struct Reset<'a> {
+    behavior: Behavior,
     options: &'a Options,
     admin: &'a Admin,
     ids: Vec<String>,
@@ -106,7 +112,13 @@ impl Reset<'_> {
         }
 
         // The warnings and the undo command are printed even if standard output fails.
-        let printed = old_offsets.print(session, options, &new_offsets, resets::reset_plain);
+        let printed = old_offsets.print(
+            session,
+            self.behavior,
+            options,
+            &new_offsets,
+            resets::reset_plain,
+        );
         for warning in warnings {
             session.warn(warning);
         }
@@ -146,14 +158,20 @@ impl Reset<'_> {
             }
         }
 
-        OldOffsets::default().print(session, self.options, &new_offsets, resets::reset_plain)?;
+        OldOffsets::default().print(
+            session,
+            self.behavior,
+            self.options,
+            &new_offsets,
+            resets::reset_plain,
+        )?;
         Ok(Exit::SUCCESS)
     }
 
     /// Computes the changes. A group that cannot be reset is reported and skipped.
     async fn prepare(&self, session: &mut Session) -> anyhow::Result<(Changes, Exit)> {
         let admin = self.admin;
-        let prints_summary = should_print_summary(session, self.options);
+        let prints_summary = should_print_summary(session, self.behavior, self.options);
         let mut changes = Changes::default();
         let mut exit = Exit::SUCCESS;
 
@@ -216,6 +234,7 @@ impl Reset<'_> {
         group: &str,
     ) -> anyhow::Result<NewOffsets> {
         let Reset {
+            behavior,
             options,
             admin,
             target,
@@ -223,7 +242,7 @@ impl Reset<'_> {
         } = *self;
         if let Some(other) = options.value("from-group")? {
             let offsets =
-                other_group::offsets(session, options, admin, other, &options.values("topic"))
+                other_group::offsets(behavior, options, admin, other, &options.values("topic"))
                     .await?;
             return Ok(offsets
                 .into_iter()
@@ -234,14 +253,14 @@ impl Reset<'_> {
         let partitions = if options.has("all-topics") {
             fetch_committed(admin, group).await?.into_keys().collect()
         } else if options.has("topic") {
-            named_partitions(session, options, admin, &options.values("topic")).await?
+            named_partitions(behavior, options, admin, &options.values("topic")).await?
         } else if options.has("from-file") {
             BTreeSet::new()
         } else {
             let message = "One of the reset scopes should be defined: --all-topics, --topic.";
             return Err(Usage::new(message).into());
         };
-        check_partitions(session, admin, &partitions).await?;
+        check_partitions(behavior, admin, &partitions).await?;
 
         let Some(target) = target else {
             return Err(Usage::new(
@@ -252,7 +271,7 @@ impl Reset<'_> {
             .into());
         };
         if options.has("topic") {
-            target.check_file_partitions(session, group, &partitions)?;
+            target.check_file_partitions(behavior, group, &partitions)?;
         }
 
         let committed = if target.needs_committed() {
@@ -260,7 +279,16 @@ impl Reset<'_> {
         } else {
             CommittedOffsets::new()
         };
-        new_offsets(session, admin, group, &partitions, target, &committed).await
+        new_offsets(
+            session,
+            behavior,
+            admin,
+            group,
+            &partitions,
+            target,
+            &committed,
+        )
+        .await
     }
 }
 

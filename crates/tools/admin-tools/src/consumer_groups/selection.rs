@@ -15,6 +15,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, explain_error, selected_group_ids};
 
 /// The flags that print a group's status even in a pipe.
@@ -28,13 +29,14 @@ pub(super) struct GroupSelection<'a> {
     options: &'a Options,
     admin: &'a Admin,
     /// Whether an error about a topic is fatal, as in Kafka's tool.
-    is_strict: bool,
+    stops_at_first_error: bool,
     pub(super) sampler: GroupSampler,
 }
 
 impl<'a> GroupSelection<'a> {
     pub(super) fn new(
         session: &Session,
+        behavior: Behavior,
         options: &'a Options,
         admin: &'a Admin,
     ) -> GroupSelection<'a> {
@@ -50,7 +52,7 @@ impl<'a> GroupSelection<'a> {
         GroupSelection {
             options,
             admin,
-            is_strict: session.compat(),
+            stops_at_first_error: behavior.stops_at_first_error,
             sampler: GroupSampler::new(detail),
         }
     }
@@ -66,7 +68,7 @@ impl<'a> GroupSelection<'a> {
             .map_err(java_exception::wrap_rethrown)?;
 
         match self.sampler.sample(self.admin, &mut groups).await {
-            Some(error) if self.is_strict => Err(java_exception::wrap_rethrown(error)),
+            Some(error) if self.stops_at_first_error => Err(java_exception::wrap_rethrown(error)),
             _ => Ok(groups),
         }
     }

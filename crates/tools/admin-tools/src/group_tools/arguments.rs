@@ -6,6 +6,8 @@ use ottla_cli::connect;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
+use super::behavior::Behavior;
+
 /// An action of `kafka-share-groups` or `kafka-streams-groups`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -31,15 +33,19 @@ pub(crate) fn base_command(name: &'static str, about: &'static str) -> Command {
         .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
 }
 
-pub(crate) fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+pub(crate) fn require_servers(
+    session: &Session,
+    behavior: Behavior,
+    options: &Options,
+) -> Result<(), Usage> {
     if connect::has_servers(session, options) {
         return Ok(());
     }
 
-    let also = if session.compat() {
-        ""
-    } else {
+    let also = if behavior.explains_problems {
         " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
+    } else {
+        ""
     };
     Err(Usage(format!(
         "Missing required argument \"[bootstrap-server]\"{also}"

@@ -9,6 +9,7 @@ use ottla_client::admin::Admin;
 use ottla_client::{ClientConfig, ClientError};
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::behavior::Behavior;
 use super::{GroupDeletionError, Kind, TIMEOUT_MS};
 
 const NO_BROKERS_MESSAGE: &str = "java.util.concurrent.ExecutionException: \
@@ -18,6 +19,7 @@ const NO_BROKERS_MESSAGE: &str = "java.util.concurrent.ExecutionException: \
 /// Connects to the cluster and runs `action`, which also gets the servers' addresses for prompts.
 pub(crate) fn with_admin(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     kind: Kind,
     action: impl AsyncFnOnce(&mut Session, &Admin, &str) -> anyhow::Result<Exit>,
@@ -28,7 +30,7 @@ pub(crate) fn with_admin(
 
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let admin = connect(session, options, &config, kind).await?;
+        let admin = connect(session, behavior, options, &config, kind).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
         action(session, &admin, &servers).await
     });
@@ -40,6 +42,7 @@ pub(crate) fn with_admin(
 
 async fn connect(
     session: &Session,
+    behavior: Behavior,
     options: &Options,
     config: &ClientConfig,
     kind: Kind,
@@ -53,7 +56,7 @@ async fn connect(
 
     match connect::admin(session, config, &format!("{call}(api=FIND_COORDINATOR)")).await {
         Ok(admin) => Ok(admin),
-        Err(error) if session.compat() && error.is(ErrorCode::RequestTimedOut) => {
+        Err(error) if !behavior.explains_problems && error.is(ErrorCode::RequestTimedOut) => {
             Err(timeout_like_kafka(options, kind, error))
         }
         Err(error) => Err(java_exception::wrap_rethrown(error)),

@@ -19,6 +19,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
+use super::behavior::Behavior;
 use super::partitions::look_up;
 use super::target::fetch_committed;
 use super::{Kind, explain_error};
@@ -26,9 +27,17 @@ use super::{Kind, explain_error};
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;
 
+/// The partitions whose offsets are to be deleted.
+pub(crate) struct Selection {
+    pub(crate) partitions: BTreeSet<TopicPartition>,
+    /// The errors of the topics that could not be described.
+    pub(crate) missing: Outcomes,
+}
+
 /// Deletes the offsets of these topics, each optionally with partitions, as in `topic:0,1,2`.
 pub(crate) async fn delete_for_topics(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     kind: Kind,
@@ -41,24 +50,29 @@ pub(crate) async fn delete_for_topics(
         .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)))
         .collect();
 
-    delete_for_partitions(session, options, admin, kind, group, partitions, missing).await
+    let selection = Selection {
+        partitions,
+        missing,
+    };
+    delete_for_partitions(session, behavior, options, admin, kind, group, selection).await
 }
 
-/// Deletes the offsets of these partitions. `outcomes` contains earlier failures.
+/// Deletes the offsets of the selected partitions, and reports the missing topics with them.
 pub(crate) async fn delete_for_partitions(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     kind: Kind,
     group: &str,
-    partitions: BTreeSet<TopicPartition>,
-    mut outcomes: Outcomes,
+    selection: Selection,
 ) -> anyhow::Result<Exit> {
-    let partitions: Vec<TopicPartition> = partitions.into_iter().collect();
+    let partitions: Vec<TopicPartition> = selection.partitions.into_iter().collect();
     if options.has("dry-run") {
-        return preview(session, admin, group, &partitions, &outcomes).await;
+        return preview(session, admin, group, &partitions, &selection.missing).await;
     }
 
+    let mut outcomes = selection.missing;
     let first_error = delete(admin, group, partitions, &mut outcomes).await;
 
     // Kafka's summary is only for plain output. Tables and JSON show the result in each row.
@@ -70,7 +84,7 @@ pub(crate) async fn delete_for_partitions(
     }
 
     let mut exit = Exit::SUCCESS;
-    if session.compat() {
+    if behavior.prints_problems_to_stdout {
         // Kafka's tools print the error on standard output, and exit with 0.
         if let Some(error) = first_error {
             writeln!(session.out, "\nError: {}", summarize(&error)?)?;

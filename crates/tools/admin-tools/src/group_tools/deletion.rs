@@ -17,6 +17,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
+use super::behavior::Behavior;
 use super::{Kind, explain_error, list_all, stop_members_hint};
 
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
@@ -49,6 +50,7 @@ pub(crate) struct DeletionResult {
 /// `also` describes additional deletions for the prompt.
 pub(crate) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     (admin, servers): (&Admin, &str),
     kind: Kind,
@@ -59,8 +61,18 @@ pub(crate) async fn run(
         return preview(session, admin, kind, ids).await;
     }
 
-    match delete(session, options, (admin, servers), kind, ids, also).await? {
-        Some(deletion) => print(session, admin, kind, deletion).await,
+    match delete(
+        session,
+        behavior,
+        options,
+        (admin, servers),
+        kind,
+        ids,
+        also,
+    )
+    .await?
+    {
+        Some(deletion) => print(session, behavior, admin, kind, deletion).await,
         None => Ok(Exit::FAILURE),
     }
 }
@@ -68,6 +80,7 @@ pub(crate) async fn run(
 /// Deletes groups after a prompt on a terminal. Returns `None` if the user declined.
 pub(crate) async fn delete(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     (admin, servers): (&Admin, &str),
     kind: Kind,
@@ -75,8 +88,10 @@ pub(crate) async fn delete(
     also: &str,
 ) -> anyhow::Result<Option<DeletionResult>> {
     let mut failed = match kind {
-        Kind::Consumer if session.compat() => BTreeMap::new(),
-        Kind::Consumer => find_non_consumer_groups(admin, ids).await,
+        Kind::Consumer if behavior.protects_other_group_types => {
+            find_non_consumer_groups(admin, ids).await
+        }
+        Kind::Consumer => BTreeMap::new(),
         Kind::Share | Kind::Streams => find_undeletable(admin, kind, ids).await?,
     };
     let ids: Vec<String> = ids
@@ -86,7 +101,7 @@ pub(crate) async fn delete(
         .collect();
 
     let is_for_all = options.has("all-groups");
-    if !ids.is_empty() && !session.compat() {
+    if !ids.is_empty() && behavior.confirms_changes {
         if is_for_all {
             session.announce("These groups will be deleted", &ids)?;
         }
@@ -201,6 +216,7 @@ fn refusal(kind: Kind, id: &str, state: Option<&Option<GroupState>>) -> Option<D
 /// Prints which groups were deleted and why the others were not, and returns the exit code.
 pub(crate) async fn print(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     kind: Kind,
     deletion: DeletionResult,
@@ -211,7 +227,7 @@ pub(crate) async fn print(
         print_json(session, &changes)?;
     }
 
-    if session.compat() {
+    if behavior.prints_problems_to_stdout {
         print_like_kafka(session, kind, deletion)?;
         Ok(Exit::SUCCESS)
     } else {

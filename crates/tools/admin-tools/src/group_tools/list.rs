@@ -12,6 +12,7 @@ use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 
 use super::Kind;
+use super::behavior::Behavior;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,10 +32,11 @@ pub(crate) fn filter_by_state(options: &Options, kind: Kind) -> Result<ListGroup
     Ok(filter)
 }
 
-/// Lists the groups, sorted by name. An unreachable broker is reported and skipped, except in
-/// compatibility mode, where it fails the command.
+/// Lists the groups, sorted by name. An unreachable broker is reported and skipped, unless the
+/// command stops at the first error.
 pub(crate) async fn groups(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     filter: &ListGroupsFilter,
 ) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
@@ -45,7 +47,7 @@ pub(crate) async fn groups(
 
     let mut exit = Exit::SUCCESS;
     for (broker, error) in listed.errors {
-        if session.compat() {
+        if behavior.stops_at_first_error {
             return Err(java_exception::wrap_rethrown(error));
         }
         let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
@@ -68,12 +70,13 @@ pub(crate) async fn groups(
 /// Runs `--list` for share and streams groups, with `--state` if it was given.
 pub(crate) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     kind: Kind,
 ) -> anyhow::Result<Exit> {
     let filter = filter_by_state(options, kind)?;
-    let (groups, exit) = groups(session, admin, &filter).await?;
+    let (groups, exit) = groups(session, behavior, admin, &filter).await?;
 
     let columns = options.has("state").then(|| {
         let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);

@@ -2,6 +2,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod assignment;
+pub mod behavior;
 pub(crate) mod columns;
 pub(crate) mod connection;
 pub(crate) mod delete_offsets;
@@ -29,6 +30,8 @@ use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroups
 use ottla_wire::common::suggest;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
+
+use behavior::Behavior;
 
 /// The default for `--timeout`.
 pub(crate) const TIMEOUT_MS: u64 = 30_000;
@@ -137,10 +140,11 @@ fn map_results<T>(results: Results<String, T>, count: fn(T) -> usize) -> Results
         .collect()
 }
 
-/// Converts a tool's result to an exit code. Compatibility mode prints a failure on standard output
-/// and exits with `exit`, as Kafka's tools do; otherwise the error is returned.
+/// Converts a tool's result to an exit code. If problems go to standard output, a failure is
+/// printed there and the exit code is `exit`, as in Kafka's tools; otherwise the error is returned.
 pub(crate) fn to_exit_code(
     session: &mut Session,
+    behavior: Behavior,
     kind: Kind,
     exit: Exit,
     result: anyhow::Result<Exit>,
@@ -151,7 +155,7 @@ pub(crate) fn to_exit_code(
             Ok(exit)
         }
         Err(error)
-            if session.compat()
+            if behavior.prints_problems_to_stdout
                 && !is_kafka_usage_error(kind, &error)
                 && !is_broken_pipe(&error) =>
         {
@@ -316,6 +320,7 @@ async fn explain_missing_group(
 /// its error is returned instead.
 pub(crate) async fn collect_descriptions<T>(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     kind: Kind,
     results: Results<String, T>,
@@ -327,7 +332,9 @@ pub(crate) async fn collect_descriptions<T>(
     for (id, result) in results {
         match result {
             Ok(group) => groups.push(group),
-            Err(error) if session.compat() => return Err(java_exception::wrap_future_error(error)),
+            Err(error) if behavior.stops_at_first_error => {
+                return Err(java_exception::wrap_future_error(error));
+            }
             Err(error) => {
                 let failure = explain_error(admin, kind, &id, error).await;
                 if is_single {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
-use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, OffsetAndMetadata, Results};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::behavior::Behavior;
 use super::partitions::named_partitions;
 use super::{Kind, explain_error};
 
@@ -44,7 +44,7 @@ pub fn require_all_offsets(
 /// Returns a group's offsets for `topics`, or for all topics if empty. Fails if the group or any
 /// requested topic has no committed offsets.
 pub async fn offsets(
-    session: &Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     group: &str,
@@ -60,7 +60,7 @@ pub async fn offsets(
     }
 
     if !topics.is_empty() {
-        let named = named_partitions(session, options, admin, topics).await?;
+        let named = named_partitions(behavior, options, admin, topics).await?;
         offsets.retain(|partition, _| named.contains(partition));
 
         let has_topic = |topic: &str| offsets.keys().any(|partition| partition.topic == topic);

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::java_exception;
-use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::suggest;
@@ -15,6 +14,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::behavior::Behavior;
 use crate::topic_partitions::topic_partitions;
 
 /// Returns the partitions of these topics, and the errors of the topics that cannot be described. A
@@ -51,26 +51,26 @@ pub(super) async fn look_up(
 
 /// Does the same as [`look_up`], but fails for the first topic that cannot be described.
 pub(crate) async fn named_partitions(
-    session: &Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     topics: &[&str],
 ) -> anyhow::Result<BTreeSet<TopicPartition>> {
     let (partitions, errors) = look_up(options, admin, topics).await?;
     match errors.into_iter().next() {
-        Some((topic, error)) => Err(no_such_topic(session, admin, &topic, error).await),
+        Some((topic, error)) => Err(no_such_topic(behavior, admin, &topic, error).await),
         None => Ok(partitions),
     }
 }
 
 /// Explains a topic error. For a missing topic, suggests the most similar name.
 pub async fn no_such_topic(
-    session: &Session,
+    behavior: Behavior,
     admin: &Admin,
     topic: &str,
     error: ClientError,
 ) -> anyhow::Error {
-    if session.compat() {
+    if !behavior.explains_problems {
         return java_exception::wrap_cause(error);
     }
     if error.is(ErrorCode::InvalidTopicException) {
@@ -104,7 +104,7 @@ fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
 /// Returns an error if one of the partitions does not exist. Topics that cannot be described are
 /// skipped, because a user may have permission to change a topic but not to describe it.
 pub(crate) async fn check_existence(
-    session: &Session,
+    behavior: Behavior,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
 ) -> anyhow::Result<()> {
@@ -119,7 +119,7 @@ pub(crate) async fn check_existence(
                 }
             }
             Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                return Err(no_such_topic(session, admin, &partition.topic, error.clone()).await);
+                return Err(no_such_topic(behavior, admin, &partition.topic, error.clone()).await);
             }
             _ => {}
         }
@@ -143,7 +143,7 @@ fn no_such_partition(partition: &TopicPartition, count: usize) -> Failure {
 
 /// Returns an error unless every partition exists and has a leader.
 pub async fn check_partitions(
-    session: &Session,
+    behavior: Behavior,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
 ) -> anyhow::Result<()> {
@@ -154,8 +154,10 @@ pub async fn check_partitions(
     for (topic, description) in admin.describe_topics(&topic_names(partitions)).await {
         let description = match description {
             Ok(description) => description,
-            Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
-            Err(error) => return Err(no_such_topic(session, admin, &topic, error).await),
+            Err(error) if !behavior.explains_problems => {
+                return Err(java_exception::wrap_rethrown(error));
+            }
+            Err(error) => return Err(no_such_topic(behavior, admin, &topic, error).await),
         };
 
         counts.insert(topic.clone(), description.partitions.len());
@@ -170,7 +172,7 @@ pub async fn check_partitions(
 
     let missing: Vec<&TopicPartition> = partitions.difference(&existing).collect();
     if let Some(first) = missing.first() {
-        if session.compat() {
+        if !behavior.explains_problems {
             return Err(kafka_error(
                 ErrorCode::UnknownTopicOrPartition,
                 &missing,

@@ -9,6 +9,7 @@ use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::Collect;
 
+use super::behavior::Behavior;
 use super::resets::{self, NewOffsets};
 use super::target::CommittedOffsets;
 use crate::counts::{pluralize, pluralize_with_commas};
@@ -25,8 +26,12 @@ const CONNECTION_FLAGS: [&str; 5] = [
 type Offsets = BTreeMap<String, NewOffsets>;
 
 /// Returns whether to print the summary and undo hint. The `kafka-*` tools omit them in scripts.
-pub(crate) fn should_print_summary(session: &Session, options: &Options) -> bool {
-    !session.compat() && (options.is_short() || session.terminals.stdout)
+pub(crate) fn should_print_summary(
+    session: &Session,
+    behavior: Behavior,
+    options: &Options,
+) -> bool {
+    behavior.summarizes_resets && (options.is_short() || session.terminals.stdout)
 }
 
 /// The offsets before a reset, by group. Recorded only if [`should_print_summary`] is true.
@@ -47,6 +52,7 @@ impl OldOffsets {
     pub(crate) fn print(
         &self,
         session: &mut Session,
+        behavior: Behavior,
         options: &Options,
         new: &Offsets,
         plain: fn(&Offsets) -> String,
@@ -54,7 +60,7 @@ impl OldOffsets {
         match session.format() {
             _ if options.has("export") => {
                 let is_single_group = options.values("group").len() == 1;
-                let csv = resets::reset_csv(new, is_single_group, session.compat());
+                let csv = resets::reset_csv(new, is_single_group, behavior.quotes_csv_like_kafka);
                 session.out.write_all(csv.as_bytes())?;
             }
             Format::Json => print_json(session, &resets::reset_rows(new))?,

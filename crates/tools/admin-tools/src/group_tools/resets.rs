@@ -50,9 +50,9 @@ pub(crate) fn reset_columns(groups: &BTreeMap<String, NewOffsets>, widths: [usiz
 pub(crate) fn reset_csv(
     groups: &BTreeMap<String, NewOffsets>,
     single_group: bool,
-    compat: bool,
+    quotes_like_kafka: bool,
 ) -> String {
-    let field = if compat {
+    let field = if quotes_like_kafka {
         escape_csv_like_kafka
     } else {
         escape_csv

@@ -17,6 +17,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::behavior::Behavior;
 use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
@@ -63,6 +64,7 @@ impl ResetTarget {
     /// Parses the reset target from the flags, if one was given.
     pub(crate) fn read(
         session: &mut Session,
+        behavior: Behavior,
         options: &Options,
     ) -> anyhow::Result<Option<ResetTarget>> {
         let now_ms = SystemClock::new().now_ms();
@@ -80,10 +82,10 @@ impl ResetTarget {
             return Ok(Some(ResetTarget::ShiftBy(offsets)));
         }
         if let Some(text) = options.value("to-datetime")? {
-            return Ok(Some(ResetTarget::from_time(session, text)?));
+            return Ok(Some(ResetTarget::from_time(session, behavior, text)?));
         }
         if let Some(text) = options.value("by-duration")? {
-            let moment = if session.compat() {
+            let moment = if behavior.uses_kafka_syntax {
                 time::kafka_duration_ms(text).map(|length| now_ms.saturating_sub(length))
             } else {
                 time::parse_time_ago(text, now_ms)
@@ -95,7 +97,7 @@ impl ResetTarget {
             return Ok(Some(ResetTarget::from_file(
                 path,
                 &groups,
-                session.compat(),
+                behavior.uses_kafka_syntax,
             )?));
         }
         Ok(options.has("to-current").then_some(ResetTarget::Current))
@@ -112,8 +114,12 @@ impl ResetTarget {
     }
 
     /// Parses a time, and prints the resolved timestamp.
-    pub(crate) fn from_time(session: &mut Session, text: &str) -> anyhow::Result<ResetTarget> {
-        if session.compat() {
+    pub(crate) fn from_time(
+        session: &mut Session,
+        behavior: Behavior,
+        text: &str,
+    ) -> anyhow::Result<ResetTarget> {
+        if behavior.uses_kafka_syntax {
             let moment = time::kafka_datetime(text).map_err(Failure::new)?;
             return Ok(ResetTarget::Since(moment));
         }
@@ -130,9 +136,9 @@ impl ResetTarget {
     }
 
     /// Returns the file's offsets if they are to be checked, which Kafka's tools do not do.
-    fn plan_to_check(&self, session: &Session) -> Option<&Plan> {
+    fn plan_to_check(&self, behavior: Behavior) -> Option<&Plan> {
         match self {
-            ResetTarget::Plan(plan) if !session.compat() => Some(plan),
+            ResetTarget::Plan(plan) if behavior.checks_reset_file => Some(plan),
             _ => None,
         }
     }
@@ -142,10 +148,11 @@ impl ResetTarget {
     pub(crate) fn check_groups(
         &self,
         session: &mut Session,
+        behavior: Behavior,
         groups: &[String],
         existing: &[String],
     ) -> Result<(), Failure> {
-        let Some(plan) = self.plan_to_check(session) else {
+        let Some(plan) = self.plan_to_check(behavior) else {
             return Ok(());
         };
 
@@ -186,12 +193,13 @@ impl ResetTarget {
     pub(crate) async fn groups(
         &self,
         session: &mut Session,
+        behavior: Behavior,
         options: &Options,
         admin: &Admin,
         mut groups: Vec<String>,
     ) -> Result<Vec<String>, Failure> {
         // List the cluster's groups only if a name looks like a typo, since it may be a real group.
-        if self.check_groups(session, &groups, &[]).is_err() {
+        if self.check_groups(session, behavior, &groups, &[]).is_err() {
             let listed = admin
                 .list_groups(&ListGroupsFilter::default())
                 .await
@@ -201,10 +209,10 @@ impl ResetTarget {
                 .into_iter()
                 .map(|group| group.group_id)
                 .collect();
-            self.check_groups(session, &groups, &existing)?;
+            self.check_groups(session, behavior, &groups, &existing)?;
         }
 
-        if let Some(plan) = self.plan_to_check(session)
+        if let Some(plan) = self.plan_to_check(behavior)
             && options.has("all-groups")
             && groups.iter().any(|group| plan.contains_key(group))
         {
@@ -216,11 +224,14 @@ impl ResetTarget {
     /// Rejects a file with partitions outside the flags' selection. Kafka's tools ignore the flags.
     pub(crate) fn check_file_partitions(
         &self,
-        session: &Session,
+        behavior: Behavior,
         group: &str,
         named: &BTreeSet<TopicPartition>,
     ) -> Result<(), Failure> {
-        let Some(offsets) = self.plan_to_check(session).and_then(|plan| plan.get(group)) else {
+        let Some(offsets) = self
+            .plan_to_check(behavior)
+            .and_then(|plan| plan.get(group))
+        else {
             return Ok(());
         };
         let Some(unnamed) = offsets.keys().find(|partition| !named.contains(partition)) else {
@@ -275,6 +286,7 @@ pub(crate) fn check_all_or_none(
 /// Calculates a group's new offsets. `committed` is used only if [`ResetTarget::needs_committed`].
 pub async fn new_offsets(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     group: &str,
     partitions: &BTreeSet<TopicPartition>,
@@ -286,7 +298,9 @@ pub async fn new_offsets(
             return list_offsets(admin, partitions, OffsetSpec::Earliest).await;
         }
         ResetTarget::Latest => return list_offsets(admin, partitions, OffsetSpec::Latest).await,
-        ResetTarget::Since(moment) => return since(session, admin, partitions, *moment).await,
+        ResetTarget::Since(moment) => {
+            return since(session, behavior, admin, partitions, *moment).await;
+        }
         ResetTarget::Current => return committed_or_end(admin, committed, partitions).await,
         ResetTarget::Offset(offset) => partitions
             .iter()
@@ -300,7 +314,7 @@ pub async fn new_offsets(
                         "Cannot shift offset for partition {partition} since there is no current \
                  committed offset"
                     );
-                    if session.compat() {
+                    if !behavior.explains_problems {
                         return Err(Usage(text).into());
                     }
                     let advice = "set one with --to-earliest, --to-latest or --to-offset";
@@ -310,7 +324,7 @@ pub async fn new_offsets(
             }
             shifted
         }
-        ResetTarget::Plan(plan) if session.compat() => {
+        ResetTarget::Plan(plan) if !behavior.checks_reset_file => {
             // Kafka's tools continue with the other groups if the file lacks this one.
             if !plan.contains_key(group) {
                 writeln!(
@@ -320,7 +334,7 @@ pub async fn new_offsets(
             }
             plan.get(group).cloned().unwrap_or_default()
         }
-        ResetTarget::Plan(plan) => planned(session, admin, plan, group).await?,
+        ResetTarget::Plan(plan) => planned(behavior, admin, plan, group).await?,
     };
 
     // These offsets come from the user, so they may be outside the log.
@@ -329,13 +343,13 @@ pub async fn new_offsets(
 
 /// Returns a group's offsets from a file, after checking that their partitions exist.
 async fn planned(
-    session: &Session,
+    behavior: Behavior,
     admin: &Admin,
     plan: &Plan,
     group: &str,
 ) -> anyhow::Result<NewOffsets> {
     if let Some(offsets) = plan.get(group) {
-        check_partitions(session, admin, &offsets.keys().cloned().collect()).await?;
+        check_partitions(behavior, admin, &offsets.keys().cloned().collect()).await?;
         return Ok(offsets.clone());
     }
 
@@ -394,6 +408,7 @@ async fn list_offsets(
 /// Returns the offset of the first record at or after a time, or else the log end offset.
 async fn since(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
     moment: i64,
@@ -403,7 +418,7 @@ async fn since(
         found.into_iter().partition(|(_, offset)| *offset >= 0);
 
     for partition in empty.keys() {
-        if session.compat() {
+        if behavior.prints_problems_to_stdout {
             writeln!(
                 session.out,
                 "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::plan::{LogDirs, Plan};
 use super::{TerseError, print_status, throttles};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::check_existence;
 use crate::moves::{format_ids, guard};
 
@@ -320,7 +321,7 @@ pub(super) async fn run(
             .into_iter()
             .filter(|(_, state)| state.current.is_empty());
         check_existence(
-            session,
+            Behavior::of(session),
             admin,
             &missing.map(|(partition, _)| partition).collect(),
         )

@@ -13,11 +13,13 @@ use ottla_client::admin::{Admin, GroupState, ShareGroupDescription};
 use ottla_wire::internal::Collect;
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::lag::Lag;
 use crate::group_tools::{Kind, collect_descriptions, group_ids};
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -26,7 +28,8 @@ pub(super) async fn run(
     let results = session
         .with_progress("Describing groups", admin.describe_share_groups(&ids))
         .await;
-    let (groups, exit) = collect_descriptions(session, admin, Kind::Share, results).await?;
+    let (groups, exit) =
+        collect_descriptions(session, behavior, admin, Kind::Share, results).await?;
     if options.has("members") || options.has("state") {
         let groups: Vec<Group> = groups.into_iter().map(group).collect();
         print_groups(session, &groups, options.has("members"), verbose)?;

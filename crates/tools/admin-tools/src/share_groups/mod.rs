@@ -18,6 +18,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 
 use super::group_tools::arguments::Action;
+use super::group_tools::behavior::Behavior;
 use super::group_tools::{self, Kind, connection, deletion, group_ids, list};
 
 pub const TOOL: Tool = Tool {
@@ -28,19 +29,26 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::parse_action(session, options)?;
-    let result = execute(session, action, options);
-    group_tools::to_exit_code(session, Kind::Share, Exit::SUCCESS, result)
+    let behavior = Behavior::of(session);
+    let action = options::parse_action(session, behavior, options)?;
+    let result = execute(session, behavior, action, options);
+    group_tools::to_exit_code(session, behavior, Kind::Share, Exit::SUCCESS, result)
 }
 
-fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
+fn execute(
+    session: &mut Session,
+    behavior: Behavior,
+    action: Action,
+    options: &Options,
+) -> anyhow::Result<Exit> {
     let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, options, admin, Kind::Share).await,
-        Action::Describe => describe::run(session, options, admin).await,
+        Action::List => list::run(session, behavior, options, admin, Kind::Share).await,
+        Action::Describe => describe::run(session, behavior, options, admin).await,
         Action::Delete => {
             let ids = group_ids(session, options, admin, Kind::Share).await?;
             deletion::run(
                 session,
+                behavior,
                 options,
                 (admin, servers),
                 Kind::Share,
@@ -49,8 +57,8 @@ fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::
             )
             .await
         }
-        Action::ResetOffsets => offsets::reset(session, options, admin).await,
-        Action::DeleteOffsets => offsets::delete(session, options, admin).await,
+        Action::ResetOffsets => offsets::reset(session, behavior, options, admin).await,
+        Action::DeleteOffsets => offsets::delete(session, behavior, options, admin).await,
     };
-    connection::with_admin(session, options, Kind::Share, run_action)
+    connection::with_admin(session, behavior, options, Kind::Share, run_action)
 }

@@ -18,6 +18,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::{self, NewOffsets};
@@ -30,6 +31,7 @@ fn group(options: &Options) -> Result<String, Usage> {
 
 pub(super) async fn reset(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -46,10 +48,10 @@ pub(super) async fn reset(
         {
             let failure = Failure::new(format!("Share group '{group}' is not empty."));
             // Kafka's tool exits with this message instead of its usual "Error:" line.
-            let failure = if session.compat() {
-                failure
-            } else {
+            let failure = if behavior.explains_problems {
                 failure.advise(stop_members_hint(description.members.len()))
+            } else {
+                failure
             };
             return Ok(session.report(&failure.into()));
         }
@@ -63,20 +65,29 @@ pub(super) async fn reset(
         }
         _ => {}
     }
-    let partitions = partitions(session, options, admin, &group).await?;
-    check_partitions(session, admin, &partitions).await?;
-    let target = target(session, options, &group)?;
+    let partitions = partitions(behavior, options, admin, &group).await?;
+    check_partitions(behavior, admin, &partitions).await?;
+    let target = target(session, behavior, options, &group)?;
     target
-        .groups(session, options, admin, vec![group.clone()])
+        .groups(session, behavior, options, admin, vec![group.clone()])
         .await?;
     let current = if target.needs_committed() {
         start_offsets(admin, &group, &partitions).await?
     } else {
         CommittedOffsets::new()
     };
-    let offsets = new_offsets(session, admin, &group, &partitions, &target, &current).await?;
+    let offsets = new_offsets(
+        session,
+        behavior,
+        admin,
+        &group,
+        &partitions,
+        &target,
+        &current,
+    )
+    .await?;
     let mut old_offsets = OldOffsets::default();
-    if should_print_summary(session, options)
+    if should_print_summary(session, behavior, options)
         && let Ok(old) = start_offsets(admin, &group, &offsets.keys().cloned().collect()).await
     {
         old_offsets.record(&group, old, &offsets);
@@ -87,13 +98,18 @@ pub(super) async fn reset(
         )?;
     }
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
-    old_offsets.print(session, options, &offsets, resets::reset_plain)?;
+    old_offsets.print(session, behavior, options, &offsets, resets::reset_plain)?;
     // A reset discards the acknowledgements after the start offset, so it cannot be undone.
     old_offsets.explain(session, options, &offsets, false);
     Ok(Exit::SUCCESS)
 }
 
-fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Result<ResetTarget> {
+fn target(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+    group: &str,
+) -> anyhow::Result<ResetTarget> {
     Ok(
         match (
             options.parsed("to-offset")?,
@@ -101,8 +117,10 @@ fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Resu
             options.value("from-file")?,
         ) {
             (Some(offset), _, _) => ResetTarget::Offset(offset),
-            (_, Some(text), _) => ResetTarget::from_time(session, text)?,
-            (_, _, Some(path)) => ResetTarget::from_file(path, &[group], session.compat())?,
+            (_, Some(text), _) => ResetTarget::from_time(session, behavior, text)?,
+            (_, _, Some(path)) => {
+                ResetTarget::from_file(path, &[group], behavior.uses_kafka_syntax)?
+            }
             _ if options.has("to-earliest") => ResetTarget::Earliest,
             _ if options.has("to-current") => ResetTarget::Current,
             _ => ResetTarget::Latest,
@@ -139,7 +157,7 @@ async fn start_offsets(
 
 /// Returns the `--topic` partitions, or all the group's partitions. Not used for `--from-file`.
 async fn partitions(
-    session: &Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     group: &str,
@@ -148,7 +166,7 @@ async fn partitions(
         return Ok(BTreeSet::new());
     }
     if options.has("topic") {
-        return named_partitions(session, options, admin, &options.values("topic")).await;
+        return named_partitions(behavior, options, admin, &options.values("topic")).await;
     }
     let listed = admin
         .list_share_group_offsets(&[(group.to_owned(), None)].into())
@@ -164,6 +182,7 @@ async fn partitions(
 
 pub(super) async fn delete(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -202,7 +221,9 @@ pub(super) async fn delete(
             )),
         };
         match text {
-            Some(text) if session.compat() => writeln!(session.out, "\nError: {text}")?,
+            Some(text) if behavior.prints_problems_to_stdout => {
+                writeln!(session.out, "\nError: {text}")?
+            }
             Some(_)
                 if error.is(ErrorCode::GroupIdNotFound) || error.is(ErrorCode::NonEmptyGroup) =>
             {
@@ -237,11 +258,13 @@ pub(super) async fn delete(
             print_json(session, &outcomes.iter().map(row).collect::<Vec<_>>())?;
         }
     }
-    Ok(if first_error.is_some() && !session.compat() {
-        Exit::FAILURE
-    } else {
-        Exit::SUCCESS
-    })
+    Ok(
+        if first_error.is_some() && behavior.reports_failure_in_exit_code {
+            Exit::FAILURE
+        } else {
+            Exit::SUCCESS
+        },
+    )
 }
 
 fn table(outcomes: &Results<String, ()>) -> Table {

@@ -11,6 +11,7 @@ use crate::group_tools::arguments::{
     ACTIONS, Action, base_command, check_delete_offsets, check_describe, check_exclusive,
     reject_dry_run, require_dry_run_or_execute, require_groups, require_servers, selected_action,
 };
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::reset_flags;
 
 const EXAMPLES: &str = r"Examples:
@@ -99,12 +100,16 @@ const RESET_TARGET_FLAGS: [&str; 6] = [
     "from-file",
 ];
 
-pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
     }
     options.require_used_with("state", &["describe", "list"])?;
-    require_servers(session, options)?;
+    require_servers(session, behavior, options)?;
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
         check_describe(options)?;
@@ -136,7 +141,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
                       --reset-offsets, --delete-offsets.";
         Usage::new(kafkas)
     })?;
-    if matches!(action, Action::List | Action::Describe) && !session.compat() {
+    if matches!(action, Action::List | Action::Describe) && behavior.checks_arguments_early {
         reject_dry_run(options)?;
     }
     Ok(action)

@@ -30,6 +30,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
+use super::group_tools::behavior::Behavior;
 use super::group_tools::internal_topics::is_internal_topic;
 use super::group_tools::resets::{self, NewOffsets};
 use super::group_tools::stop_members_hint;
@@ -113,13 +114,15 @@ fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarge
     if !given.iter().any(|flag| options.has(flag)) {
         return Ok(ResetTarget::Earliest);
     }
+
+    let behavior = Behavior::of(session);
     if let Some(path) = options.value("from-file")? {
         let application = options.value("application-id")?.unwrap_or_default();
         let target = ResetTarget::from_file(path, &[application], false)?;
-        target.check_groups(session, &[application.to_owned()], &[])?;
+        target.check_groups(session, behavior, &[application.to_owned()], &[])?;
         return Ok(target);
     }
-    Ok(ResetTarget::read(session, options)?.unwrap_or(ResetTarget::Earliest))
+    Ok(ResetTarget::read(session, behavior, options)?.unwrap_or(ResetTarget::Earliest))
 }
 
 fn is_plain(session: &Session) -> bool {

@@ -16,6 +16,7 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::offsets::{committed_in_inputs, input_topics, subtopologies};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::internal_topics::is_internal_topic;
 use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
@@ -26,6 +27,7 @@ pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;
 /// convention are reported and skipped.
 pub(super) fn internal_topics(
     session: &mut Session,
+    behavior: Behavior,
     group: &StreamsGroupDescription,
 ) -> anyhow::Result<Vec<String>> {
     let inputs = input_topics(group);
@@ -41,7 +43,7 @@ pub(super) fn internal_topics(
         made.partition(|topic| is_internal_topic(topic, &group.group_id));
     for topic in others {
         let id = &group.group_id;
-        if session.compat() {
+        if behavior.prints_problems_to_stdout {
             let text = format!(
                 "The internal topic '{topic}' is not inferred as internal and thus will not be \
                  deleted with the group '{id}'."
@@ -69,6 +71,7 @@ pub(super) async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(Stri
 
 pub(super) async fn groups(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     servers: &str,
@@ -79,7 +82,7 @@ pub(super) async fn groups(
         for (id, described) in admin.describe_streams_groups(&ids).await {
             // Skip groups that cannot be described: the deletion will report the error.
             let Ok(group) = described else { continue };
-            let of_group = internal_topics(session, &group)?;
+            let of_group = internal_topics(session, behavior, &group)?;
             if !of_group.is_empty() {
                 topics.insert(id, of_group);
             }
@@ -97,7 +100,7 @@ pub(super) async fn groups(
     let also = match topics.values().map(Vec::len).sum() {
         0 => "all committed offsets".to_owned(),
         count => {
-            if !session.compat() {
+            if behavior.confirms_changes {
                 writeln!(session.err, "These topics will be deleted too ({count}):")?;
                 for topic in topics.values().flatten() {
                     writeln!(session.err, "  {topic}")?;
@@ -108,6 +111,7 @@ pub(super) async fn groups(
     };
     let deleted = deletion::delete(
         session,
+        behavior,
         options,
         (admin, servers),
         Kind::Streams,
@@ -125,7 +129,7 @@ pub(super) async fn groups(
             continue;
         };
         for (topic, error) in delete_topics(admin, topics).await {
-            if session.compat() {
+            if behavior.prints_problems_to_stdout {
                 writeln!(session.out, "Failed to delete internal topic: {topic}")?;
             } else {
                 session.report(&anyhow::anyhow!(
@@ -135,13 +139,15 @@ pub(super) async fn groups(
             failed.entry(group).or_insert(error);
         }
     }
-    let exit = deletion::print(session, admin, Kind::Streams, deletion).await?;
+    let exit = deletion::print(session, behavior, admin, Kind::Streams, deletion).await?;
     if topics.is_empty() || deleted.is_empty() || session.format() == Format::Json {
-        return Ok(if failed.is_empty() || session.compat() {
-            exit
-        } else {
-            Exit::FAILURE
-        });
+        return Ok(
+            if failed.is_empty() || !behavior.reports_failure_in_exit_code {
+                exit
+            } else {
+                Exit::FAILURE
+            },
+        );
     }
     if failed.is_empty() {
         let cleaned = session.shown(&deletion::quote_names(
@@ -165,15 +171,16 @@ pub(super) async fn groups(
             "* Internal topics of the streams group '{group}' could not be deleted due to: {words}"
         )?;
     }
-    Ok(if session.compat() {
-        exit
-    } else {
+    Ok(if behavior.reports_failure_in_exit_code {
         Exit::FAILURE
+    } else {
+        exit
     })
 }
 
 pub(super) async fn offsets(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -181,6 +188,7 @@ pub(super) async fn offsets(
     if !options.has("all-input-topics") {
         return delete_offsets::delete_for_topics(
             session,
+            behavior,
             options,
             admin,
             Kind::Streams,
@@ -195,21 +203,27 @@ pub(super) async fn offsets(
         .remove(&id);
     let group = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
         Ok(group) => group,
-        Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
+        Err(error) if !behavior.explains_problems => {
+            return Err(java_exception::wrap_rethrown(error));
+        }
         Err(error) => return Err(explain_error(admin, Kind::Streams, &id, error).await),
     };
     let partitions = committed_in_inputs(admin, &group)
         .await?
         .into_keys()
         .collect();
+    let selection = delete_offsets::Selection {
+        partitions,
+        missing: BTreeMap::new(),
+    };
     delete_offsets::delete_for_partitions(
         session,
+        behavior,
         options,
         admin,
         Kind::Streams,
         &id,
-        partitions,
-        Default::default(),
+        selection,
     )
     .await
 }

@@ -14,6 +14,7 @@ use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
 
 use super::rows::{self, Group, GroupOffsets, Member};
 use super::{offsets, topology};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, collect_descriptions, group_ids};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,7 @@ enum View {
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
@@ -41,7 +43,7 @@ pub(super) async fn run(
     let verbose = options.has("verbose");
     let ids = group_ids(session, options, admin, Kind::Streams).await?;
     if options.has("topology") {
-        return topology::run(session, admin, &ids).await;
+        return topology::run(session, behavior, admin, &ids).await;
     }
     let mut results = session
         .with_progress(
@@ -49,7 +51,7 @@ pub(super) async fn run(
             streams_group_details(admin, &ids, false),
         )
         .await;
-    if session.compat() {
+    if behavior.stops_at_first_error {
         // Kafka's tool describes the groups in command-line order, and stops at the first failure.
         let named: Vec<String> = options
             .values("group")
@@ -62,6 +64,7 @@ pub(super) async fn run(
             };
             print(
                 session,
+                behavior,
                 admin,
                 vec![group.map_err(java_exception::wrap_future_error)?],
                 view,
@@ -71,13 +74,15 @@ pub(super) async fn run(
         }
         return Ok(Exit::SUCCESS);
     }
-    let (groups, exit) = collect_descriptions(session, admin, Kind::Streams, results).await?;
-    print(session, admin, groups, view, verbose).await?;
+    let (groups, exit) =
+        collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
+    print(session, behavior, admin, groups, view, verbose).await?;
     Ok(exit)
 }
 
 async fn print(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     groups: Vec<StreamsGroupDetails>,
     view: View,
@@ -85,7 +90,7 @@ async fn print(
 ) -> anyhow::Result<()> {
     if view == View::Offsets {
         let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
-        return print_offsets(session, admin, &groups, verbose).await;
+        return print_offsets(session, behavior, admin, &groups, verbose).await;
     }
     let groups: Vec<Group> = groups.into_iter().map(group).collect();
     match (session.format(), view) {
@@ -94,7 +99,13 @@ async fn print(
         (Format::Table, _) => rows::state_table(&groups).print(session)?,
         (Format::Plain, View::Members) => {
             for group in &groups {
-                if has_rows(session, &group.group, &group.state, group.members.len())? {
+                if has_rows(
+                    session,
+                    behavior,
+                    &group.group,
+                    &group.state,
+                    group.members.len(),
+                )? {
                     session
                         .out
                         .write_all(rows::members_plain(group, verbose).as_bytes())?;
@@ -137,6 +148,7 @@ fn group(
 
 async fn print_offsets(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     groups: &[StreamsGroupDescription],
     verbose: bool,
@@ -165,7 +177,13 @@ async fn print_offsets(
         }
         Format::Plain => {
             for (group, described) in shown.iter().zip(groups) {
-                if has_rows(session, &group.group, &group.state, described.members.len())? {
+                if has_rows(
+                    session,
+                    behavior,
+                    &group.group,
+                    &group.state,
+                    described.members.len(),
+                )? {
                     session
                         .out
                         .write_all(rows::offsets_plain(group, verbose).as_bytes())?;
@@ -177,15 +195,16 @@ async fn print_offsets(
 }
 
 /// Returns whether a group has rows to show. Kafka's tool prints nothing for a group without
-/// members; outside compatibility mode this also prints the reason.
+/// members; if problems are explained, this prints the reason.
 fn has_rows(
     session: &mut Session,
+    behavior: Behavior,
     group: &str,
     state: &str,
     members: usize,
 ) -> anyhow::Result<bool> {
     let has_rows = GroupState::parse(state) != GroupState::Dead && members > 0;
-    if has_rows || !session.compat() {
+    if has_rows || behavior.explains_problems {
         print_state_notice(session, group, state)?;
     }
     Ok(has_rows)

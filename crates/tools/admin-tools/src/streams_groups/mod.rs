@@ -24,6 +24,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client::admin::Admin;
 
 use super::group_tools::arguments::Action;
+use super::group_tools::behavior::Behavior;
 use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, connection, list};
 
@@ -35,24 +36,30 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = options::parse_action(session, options)?;
-    let result = execute(session, action, options);
-    group_tools::to_exit_code(session, Kind::Streams, Exit::FAILURE, result)
+    let behavior = Behavior::of(session);
+    let action = options::parse_action(session, behavior, options)?;
+    let result = execute(session, behavior, action, options);
+    group_tools::to_exit_code(session, behavior, Kind::Streams, Exit::FAILURE, result)
 }
 
-fn execute(session: &mut Session, action: Action, options: &Options) -> anyhow::Result<Exit> {
+fn execute(
+    session: &mut Session,
+    behavior: Behavior,
+    action: Action,
+    options: &Options,
+) -> anyhow::Result<Exit> {
     let target = if action == Action::ResetOffsets {
-        ResetTarget::read(session, options)?
+        ResetTarget::read(session, behavior, options)?
     } else {
         None
     };
 
     let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, options, admin, Kind::Streams).await,
-        Action::Describe => describe::run(session, options, admin).await,
-        Action::Delete => delete::groups(session, options, admin, servers).await,
-        Action::ResetOffsets => reset::run(session, options, admin, target).await,
-        Action::DeleteOffsets => delete::offsets(session, options, admin).await,
+        Action::List => list::run(session, behavior, options, admin, Kind::Streams).await,
+        Action::Describe => describe::run(session, behavior, options, admin).await,
+        Action::Delete => delete::groups(session, behavior, options, admin, servers).await,
+        Action::ResetOffsets => reset::run(session, behavior, options, admin, target).await,
+        Action::DeleteOffsets => delete::offsets(session, behavior, options, admin).await,
     };
-    connection::with_admin(session, options, Kind::Streams, run_action)
+    connection::with_admin(session, behavior, options, Kind::Streams, run_action)
 }

@@ -11,6 +11,7 @@ use crate::group_tools::arguments::{
     ACTIONS, Action, base_command, check_describe, check_exclusive, require_dry_run_or_execute,
     require_groups, require_reset_target, require_servers, selected_action,
 };
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::reset_flags;
 
 const EXAMPLES: &str = r"Examples:
@@ -107,13 +108,17 @@ const RESET_TARGET_FLAGS: [&str; 8] = [
     "from-file",
 ];
 
-pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+pub(super) fn parse_action(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+) -> Result<Action, Usage> {
     options.require_used_with("state", &["list", "describe"])?;
     for name in ["members", "offsets", "topology", "assignor", "verbose"] {
         options.require_used_with(name, &["describe"])?;
     }
     options.require_used_with("assignor", &["state"])?;
-    require_servers(session, options)?;
+    require_servers(session, behavior, options)?;
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
         if options.has("topology")
@@ -150,7 +155,8 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     check_internal_topics(options)?;
     // Kafka's tool accepts `--dry-run` only with `--reset-offsets`.
     let takes_dry_run = options.has("reset-offsets")
-        || (!session.compat() && (options.has("delete") || options.has("delete-offsets")));
+        || (behavior.previews_streams_deletions
+            && (options.has("delete") || options.has("delete-offsets")));
     if (options.has("dry-run") && !takes_dry_run)
         || (options.has("execute") && !options.has("reset-offsets"))
     {
@@ -169,7 +175,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
                     --reset-offsets, or --delete-offsets.";
         Usage::new(text)
     })?;
-    if action == Action::ResetOffsets && !session.compat() {
+    if action == Action::ResetOffsets && behavior.checks_arguments_early {
         // Validate early. Kafka's tool detects these errors only after connecting.
         require_reset_target(options, &RESET_TARGET_FLAGS)?;
         if !["input-topic", "all-input-topics", "from-file"]

@@ -17,6 +17,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::delete::{InternalTopics, delete_topics};
 use super::offsets::{committed_in_inputs, committed_in_sources};
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};
 use crate::group_tools::resets::NewOffsets;
@@ -27,13 +28,16 @@ use crate::group_tools::{Kind, explain_error, group_ids, stop_members_hint};
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     target: Option<ResetTarget>,
 ) -> anyhow::Result<Exit> {
     let mut ids = group_ids(session, options, admin, Kind::Streams).await?;
     if let Some(target) = &target {
-        ids = target.groups(session, options, admin, ids).await?;
+        ids = target
+            .groups(session, behavior, options, admin, ids)
+            .await?;
     }
     let execute = options.has("execute");
     let described = session
@@ -51,7 +55,7 @@ pub(super) async fn run(
                     "Assignments can only be reset if the group '{id}' is inactive, but the \
                      current state is {state}."
                 );
-                if session.compat() {
+                if behavior.prints_problems_to_stdout {
                     writeln!(session.out, "\nError: {text}")?;
                     all_offsets.insert(id, NewOffsets::new());
                 } else {
@@ -65,20 +69,32 @@ pub(super) async fn run(
                 continue;
             }
             Ok(group) => Ok(group),
-            Err(error) if error.is(ErrorCode::GroupIdNotFound) && session.compat() => Err(error),
-            Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
+            // A missing group is an error only if the reset turns out to need its description.
+            Err(error) if error.is(ErrorCode::GroupIdNotFound) && behavior.stops_at_first_error => {
+                Err(error)
+            }
+            Err(error) if behavior.stops_at_first_error => {
+                return Err(java_exception::wrap_rethrown(error));
+            }
             // The group does not exist, so there is nothing to reset.
             Err(error) => {
                 exit = session.report(&explain_error(admin, Kind::Streams, &id, error).await);
                 continue;
             }
         };
-        let offsets =
-            compute_new_offsets(session, options, admin, &id, &description, target.as_ref())
-                .await?;
+        let offsets = compute_new_offsets(
+            session,
+            behavior,
+            options,
+            admin,
+            &id,
+            &description,
+            target.as_ref(),
+        )
+        .await?;
         if let (Ok(group), true) = (&description, execute) {
             let topics = match options.has("delete-all-internal-topics") {
-                true => super::delete::internal_topics(session, group)?,
+                true => super::delete::internal_topics(session, behavior, group)?,
                 false => options
                     .values("delete-internal-topic")
                     .into_iter()
@@ -87,7 +103,7 @@ pub(super) async fn run(
             };
             internal_topics.insert(id.clone(), topics);
         }
-        if should_print_summary(session, options) {
+        if should_print_summary(session, behavior, options) {
             old_offsets.record(&id, fetch_committed(admin, &id).await?, &offsets);
         }
         all_offsets.insert(id, offsets);
@@ -96,23 +112,26 @@ pub(super) async fn run(
     let can_undo = execute && internal_topics.values().all(Vec::is_empty);
     if execute {
         check_all_or_none(options, exit, all_offsets.len())?;
-        if !confirm(session, options, &all_offsets, &internal_topics)? {
+        if !confirm(session, behavior, options, &all_offsets, &internal_topics)? {
             return Ok(Exit::FAILURE);
         }
         for (group, offsets) in &all_offsets {
             commit(admin, group, offsets).await?;
             let topics = internal_topics.remove(group).unwrap_or_default();
-            if !topics.is_empty() && !delete_topics_of_reset(session, admin, group, &topics).await?
-            {
-                exit = if session.compat() {
-                    exit
-                } else {
-                    Exit::FAILURE
-                };
+            let are_deleted = topics.is_empty()
+                || delete_topics_of_reset(session, behavior, admin, group, &topics).await?;
+            if !are_deleted && behavior.reports_failure_in_exit_code {
+                exit = Exit::FAILURE;
             }
         }
     }
-    old_offsets.print(session, options, &all_offsets, super::rows::reset_plain)?;
+    old_offsets.print(
+        session,
+        behavior,
+        options,
+        &all_offsets,
+        super::rows::reset_plain,
+    )?;
     old_offsets.explain(session, options, &all_offsets, can_undo);
     Ok(exit)
 }
@@ -120,13 +139,14 @@ pub(super) async fn run(
 /// Prompts before resetting all groups or deleting internal topics.
 fn confirm(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     offsets: &BTreeMap<String, NewOffsets>,
     internal_topics: &InternalTopics,
 ) -> anyhow::Result<bool> {
     let all = options.has("all-groups");
     let topics: Vec<&String> = internal_topics.values().flatten().collect();
-    if session.compat() || (topics.is_empty() && !all) || offsets.is_empty() {
+    if !behavior.confirms_changes || (topics.is_empty() && !all) || offsets.is_empty() {
         return Ok(true);
     }
     session.announce("The offsets of these groups will be set", offsets.keys())?;
@@ -146,6 +166,7 @@ fn confirm(
 /// Deletes the internal topics and reports failures. Returns true if all were deleted.
 async fn delete_topics_of_reset(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     group: &str,
     topics: &[String],
@@ -154,7 +175,7 @@ async fn delete_topics_of_reset(
     let Some((topic, error)) = failed.first() else {
         return Ok(true);
     };
-    if !session.compat() {
+    if !behavior.prints_problems_to_stdout {
         for (topic, error) in &failed {
             session.report(&anyhow::anyhow!(
                 "topic '{topic}' could not be deleted: {error}"
@@ -180,6 +201,7 @@ async fn delete_topics_of_reset(
 /// Computes a group's new offsets. `description` may be a group-not-found error.
 async fn compute_new_offsets(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
     id: &str,
@@ -198,9 +220,9 @@ async fn compute_new_offsets(
             .collect()
     } else if options.has("input-topic") {
         let partitions =
-            named_partitions(session, options, admin, &options.values("input-topic")).await?;
-        check_partitions(session, admin, &partitions).await?;
-        require_committed(session, admin, id, partitions).await?
+            named_partitions(behavior, options, admin, &options.values("input-topic")).await?;
+        check_partitions(behavior, admin, &partitions).await?;
+        require_committed(session, behavior, admin, id, partitions).await?
     } else if options.has("from-file") {
         BTreeSet::new()
     } else {
@@ -218,19 +240,29 @@ async fn compute_new_offsets(
         .into());
     };
     if options.has("input-topic") {
-        target.check_file_partitions(session, id, &partitions)?;
+        target.check_file_partitions(behavior, id, &partitions)?;
     }
     let committed = if target.needs_committed() {
         committed_in_sources(admin, known()?).await?
     } else {
         CommittedOffsets::new()
     };
-    new_offsets(session, admin, id, &partitions, target, &committed).await
+    new_offsets(
+        session,
+        behavior,
+        admin,
+        id,
+        &partitions,
+        target,
+        &committed,
+    )
+    .await
 }
 
 /// Returns an error unless the group has committed offsets for all of these partitions.
 async fn require_committed(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     group: &str,
     partitions: BTreeSet<TopicPartition>,
@@ -244,7 +276,7 @@ async fn require_committed(
     if foreign.is_empty() {
         return Ok(partitions);
     }
-    if session.compat() {
+    if behavior.prints_problems_to_stdout {
         writeln!(
             session.out,
             "\nError: One or more topics are not part of the group '{group}'."

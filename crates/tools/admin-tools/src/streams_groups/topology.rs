@@ -16,6 +16,7 @@ use ottla_wire::protocol::messages::streams_group_describe_response::{
 };
 use serde::Serialize;
 
+use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{Kind, collect_descriptions};
 
 /// The status code for a topology description that the broker's plugin could not read.
@@ -55,6 +56,7 @@ enum NodeType {
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     admin: &Admin,
     ids: &[String],
 ) -> anyhow::Result<Exit> {
@@ -67,17 +69,18 @@ pub(super) async fn run(
                 .as_ref()
                 .is_err_and(|error| error.is_unsupported_version())
         });
-    if is_too_old && !session.compat() {
+    if is_too_old && behavior.explains_problems {
         anyhow::bail!(
             "the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with \
              streams groups enabled"
         );
     }
-    let (groups, mut exit) = collect_descriptions(session, admin, Kind::Streams, results).await?;
+    let (groups, mut exit) =
+        collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
     let mut topologies = Vec::new();
     for details in groups {
         let Some(description) = details.topology else {
-            exit = report_missing(session, &details)?;
+            exit = report_missing(session, behavior, &details)?;
             continue;
         };
         let topology = Topology {
@@ -101,7 +104,11 @@ pub(super) async fn run(
     Ok(exit)
 }
 
-fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyhow::Result<Exit> {
+fn report_missing(
+    session: &mut Session,
+    behavior: Behavior,
+    details: &StreamsGroupDetails,
+) -> anyhow::Result<Exit> {
     let id = &details.group.group_id;
     let (problem, advice) = if details.topology_status == STATUS_ERROR {
         (
@@ -119,7 +126,7 @@ fn report_missing(session: &mut Session, details: &StreamsGroupDetails) -> anyho
             advice,
         )
     };
-    if session.compat() {
+    if behavior.prints_problems_to_stdout {
         writeln!(session.out, "\nError: {problem}")?;
         return Ok(Exit::FAILURE);
     }

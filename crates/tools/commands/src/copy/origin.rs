@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
+use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::partitions::no_such_topic;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, one_line};
@@ -56,7 +57,7 @@ impl CopySource {
     ) -> anyhow::Result<CopySource> {
         let Some((topic, mut description)) = side.find(name).await? else {
             return Err(no_such_topic(
-                session,
+                Behavior::of(session),
                 &side.admin,
                 name,
                 ErrorCode::UnknownTopicOrPartition.into(),

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use ottla_admin_tools::counts::pluralize;
+use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
@@ -22,8 +23,14 @@ pub(super) async fn copy(
     (source, target): (&str, &str),
     topic: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    let offsets =
-        other_group::offsets(session, options, &side.admin, source, topic.as_slice()).await?;
+    let offsets = other_group::offsets(
+        Behavior::of(session),
+        options,
+        &side.admin,
+        source,
+        topic.as_slice(),
+    )
+    .await?;
     if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()])
         .await
         .remove(target)

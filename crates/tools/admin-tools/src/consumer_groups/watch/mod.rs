@@ -23,6 +23,7 @@ use ottla_client::admin::Admin;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::selection::GroupSelection;
+use crate::group_tools::behavior::Behavior;
 use crate::screen::{Event, Screen};
 use view::View;
 
@@ -31,12 +32,13 @@ const SLOW_REFRESH_TIME: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(
     session: &mut Session,
+    behavior: Behavior,
     options: &Options,
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
     let interval = parse_interval(options)?;
     let is_full_screen = session.terminals.stdout && session.format() == Format::Table;
-    let mut selection = GroupSelection::new(session, options, admin);
+    let mut selection = GroupSelection::new(session, behavior, options, admin);
     let clock = SystemClock::new();
     let mut signals = Signals::listen()?;
 
@@ -44,7 +46,7 @@ pub(super) async fn run(
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut screen: Option<Screen> = None;
     let mut view = View::default();
-    view.kafkas_order = session.compat();
+    view.kafkas_order = behavior.orders_partitions_by_member;
 
     loop {
         let mut next_sample = pin!(async {
