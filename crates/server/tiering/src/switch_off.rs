@@ -14,7 +14,7 @@ impl Tiering {
         let tier = self
             .config
             .current()
-            .tier_config(&self.replicas.image(), &log.topic_partition().topic);
+            .tier_config(&self.replicas.host().image(), &log.topic_partition().topic);
         // The total retention does not apply to a topic that is only compacted.
         let limit = |local: i64, total: i64| {
             if local == total && !config.cleanup_policy.delete {

@@ -39,8 +39,12 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
         .and_then(|()| partition.log())
         .map_err(|_| repair_error("it is offline"))?;
     let name = partition.topic_partition();
+
+    // `broker.image()` is updated after the replicas. It could still show the topic as tiered, and
+    // the drain would then end before anything is copied.
+    let image = broker.replicas.host().image();
     match broker.replicas.drain(name) {
-        _ if is_tiered(&broker.image(), &name.topic) => Ok(()),
+        _ if is_tiered(&image, &name.topic) => Ok(()),
         drain if !partition.is_leader() => {
             backfill_follower(broker, partition, &log, drain.is_some())
         }
