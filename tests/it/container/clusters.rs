@@ -299,3 +299,38 @@ fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_re
         }
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_voter_names_the_silent_one_and_warns_when_it_votes_without_it() {
+    let containers = [1, 2, 3].map(Container::with_roles);
+    let voters: Vec<String> = containers
+        .iter()
+        .zip(1..)
+        .map(|(container, id)| format!("{id}@{}", container.controller))
+        .collect();
+    let containers = containers.map(|container| {
+        container
+            .set("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters.join(","))
+            .with("KAFKA_LOG=warn KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_TIMEOUT_MS=15000")
+    });
+    drop(start_all(&containers));
+
+    let [survivor, empty, _stopped] = &containers;
+    std::fs::remove_dir_all(empty.dir.path().join("data")).expect("removed");
+    let log = empty.dir.path().join("log");
+    let file = std::fs::File::create(&log).expect("created");
+    let _survivor = Launched(survivor.launch().spawn().expect("started"));
+    let _empty = Launched(empty.launch().stderr(file).spawn().expect("started"));
+
+    for warning in [
+        "waits for node 3, which may have newer metadata than the running voters",
+        "may now vote for node 1, although node 3 may have newer metadata",
+    ] {
+        wait_until(warning, || {
+            std::fs::read_to_string(&log)
+                .expect("read")
+                .contains(warning)
+        });
+    }
+}

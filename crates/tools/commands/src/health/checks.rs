@@ -366,7 +366,7 @@ fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
     }) {
         format!(
             "{advice}. If that is impossible, elect running replicas, which loses the records that \
-             they lack: {ELECTION}"
+             they lack, or all if their disks are new: {ELECTION}"
         )
     } else {
         advice

@@ -34,6 +34,8 @@ pub(super) struct BootstrapWait {
     deadline_ms: u64,
     next_request_ms: u64,
     next_notice_ms: u64,
+    /// Whether the node has warned that it votes without knowing all logs.
+    has_reported_timeout: bool,
 }
 
 impl QuorumThread {
@@ -53,6 +55,7 @@ impl QuorumThread {
             deadline_ms: now.saturating_add(timeout_ms),
             next_request_ms: now,
             next_notice_ms: now + FIRST_NOTICE_MS,
+            has_reported_timeout: false,
         });
         self.awaits_voters.store(true, Ordering::Relaxed);
     }
@@ -78,19 +81,33 @@ impl QuorumThread {
             return !asked.pre_vote;
         }
 
-        let may_have_more = |id| {
-            wait.is_empty.get(&id) != Some(&true)
-                && wait
-                    .log_ends
-                    .get(&id)
-                    .is_none_or(|end| *end > asked.log_end)
+        let may_have_more = |id: &i32| {
+            wait.is_empty.get(id) != Some(&true)
+                && wait.log_ends.get(id).is_none_or(|end| *end > asked.log_end)
         };
-        self.clock.monotonic_ms() < wait.deadline_ms
-            && self
-                .engine
-                .other_voters()
-                .iter()
-                .any(|voter| may_have_more(voter.id))
+        let voters = self.engine.other_voters();
+        let rivals: BTreeSet<i32> = voters
+            .iter()
+            .map(|voter| voter.id)
+            .filter(may_have_more)
+            .collect();
+        if rivals.is_empty() {
+            return false;
+        }
+        if self.clock.monotonic_ms() < wait.deadline_ms {
+            return true;
+        }
+
+        if !std::mem::replace(&mut wait.has_reported_timeout, true) {
+            tracing::warn!(
+                "this empty node may now vote for node {}, although {} may have newer metadata, \
+                 which the cluster would then lack; set {BOOTSTRAP_TIMEOUT}=-1 to wait for all \
+                 voters",
+                asked.candidate.id,
+                format_nodes(&rivals)
+            );
+        }
+        false
     }
 
     /// Returns whether the engine may get ticks, which start its elections.
@@ -115,11 +132,10 @@ impl QuorumThread {
         let Some(wait) = &mut self.bootstrap_wait else {
             return;
         };
-        let (now, voters, log_end) = (
-            self.clock.monotonic_ms(),
-            self.engine.other_voters(),
-            self.engine.log_end(),
-        );
+        let now = self.clock.monotonic_ms();
+        let voters = self.engine.other_voters();
+        let log_end = self.engine.log_end();
+
         let awaited: BTreeSet<i32> = voters
             .iter()
             .map(|voter| voter.id)
@@ -129,24 +145,34 @@ impl QuorumThread {
             return self.end_bootstrap_wait();
         }
 
-        // The time limit does not apply once a voter has said that it has metadata.
-        let cluster_exists = awaited.iter().any(|id| wait.is_empty.contains_key(id));
-        let nodes = format_nodes(&awaited);
+        // A voter that has answered and is still awaited has said that it has metadata. No time
+        // limit lets this node start a new cluster after that.
+        let mut silent = awaited.clone();
+        silent.retain(|id| !wait.is_empty.contains_key(id));
+        let cluster_exists = silent.len() < awaited.len();
         if now >= wait.deadline_ms && !cluster_exists {
             tracing::warn!(
-                "no answer from {nodes}, so this empty node may now start a new cluster, which a \
-                 node with earlier data cannot join; set {BOOTSTRAP_TIMEOUT}=-1 to wait for all \
-                 voters"
+                "no answer from {}, so this empty node may now start a new cluster, which a node \
+                 with earlier data cannot join; set {BOOTSTRAP_TIMEOUT}=-1 to wait for all voters",
+                format_nodes(&silent)
             );
             return self.end_bootstrap_wait();
         }
-        if now >= wait.next_notice_ms {
+
+        if now >= wait.next_notice_ms && !silent.is_empty() && !wait.has_reported_timeout {
             wait.next_notice_ms = now + NOTICE_INTERVAL_MS;
-            let known = if cluster_exists { "has" } else { "may have" };
+            let (data, risk) = if cluster_exists {
+                (
+                    "newer metadata than the running voters",
+                    "can lose the latest changes",
+                )
+            } else {
+                ("the cluster's metadata", "starts a new, empty cluster")
+            };
             tracing::warn!(
-                "this node is empty and waits for {nodes}, because another voter {known} the \
-                 cluster's metadata; start all voters, or set {BOOTSTRAP_TIMEOUT}=0 to go ahead \
-                 without them"
+                "this node is empty and waits for {}, which may have {data}; start all voters, or \
+                 set {BOOTSTRAP_TIMEOUT}=0 to go ahead, which {risk}",
+                format_nodes(&silent)
             );
         }
 

@@ -25,7 +25,8 @@ impl QuorumThread {
         tracing::error!(
             "node {leader} leads the quorum in epoch {epoch} without the metadata that is \
              committed up to offset {offset}, so this node keeps its log and does not follow it; \
-             stop the controllers that were formatted again or restored from a copy, or, to give \
+             stop the controllers that were formatted again or restored from a copy, and if node \
+             {leader} was only behind, stop it too and move their metadata logs away; or, to give \
              up this node's metadata, stop this node and move {} away",
             self.dir.display()
         );

@@ -97,8 +97,8 @@ pub(super) fn with_advice(error: StartError) -> anyhow::Error {
         }) => {
             return anyhow::anyhow!(
                 "no active controller could be reached within \
-                 initial.broker.registration.timeout.ms; start most of the controllers, and check \
-                 that their directories have the same cluster.id in {META_PROPERTIES}"
+                 initial.broker.registration.timeout.ms; start most of the controllers, or all if \
+                 one has an empty disk, and check that their directories have the same cluster.id in {META_PROPERTIES}"
             );
         }
         StartError::Quorum(QuorumError::RegistrationRefused {
