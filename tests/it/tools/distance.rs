@@ -1,6 +1,7 @@
 //! The tools with a distant cluster: their results, their round trips, and brokers that lag.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use test_support::wait::{TIMEOUT, eventually, wait_until_async};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::terminal::on_terminal;
+use super::terminal::{on_terminal, pseudo_terminal};
 use crate::client::fake_broker::{Action, FakeBrokerBuilder, closed_port, metadata, metadata_for};
 
 const ROUND_TRIP: Duration = Duration::from_millis(200);
@@ -188,6 +189,26 @@ async fn cooperative_member_waits_for_the_second_rebalance() {
 #[tokio::test]
 async fn consumer_protocol_member_waits_for_reconciliation() {
     consume_beside_another_member("-X group.protocol=consumer").await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_terminal_is_told_of_a_slow_rebalance() {
+    let broker = Broker::with_properties(&[
+        "offsets.topic.num.partitions=1",
+        "group.initial.rebalance.delay.ms=120000",
+    ]);
+    broker.connect().create_topic("t", 1);
+
+    let (terminal, inside) = pseudo_terminal(200, 50);
+    let _consumer = Process::spawn(
+        ottla(&["consume", "t", "-g", "g", "-b", &broker.address.to_string()])
+            .stdout(inside.try_clone().expect("another descriptor"))
+            .stderr(inside),
+    );
+
+    let mut lines = BufReader::new(terminal).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("waiting for group 'g' to assign partitions")));
 }
 
 /// Consumes in a group whose leader assigns nothing to the tool, and `own_assignment` to itself.

@@ -57,9 +57,13 @@ impl<'a> AssignmentWatcher<'a> {
         }
     }
 
+    pub(super) fn has_assignment(&self) -> bool {
+        self.has_assignment.load(Ordering::SeqCst)
+    }
+
     /// Returns whether the member has received an assignment that has none of these partitions.
     pub(super) fn excludes(&self, partitions: &BTreeSet<TopicPartition>) -> bool {
-        self.has_assignment.load(Ordering::SeqCst)
+        self.has_assignment()
             && !self
                 .consumer
                 .assignment()
@@ -69,8 +73,7 @@ impl<'a> AssignmentWatcher<'a> {
 
     /// Describes the group. Returns `None` during a rebalance, or if it was just described.
     pub(super) async fn stable_group(&mut self) -> Result<Option<StableGroup>, ClientError> {
-        let is_due =
-            self.has_assignment.load(Ordering::SeqCst) && Instant::now() >= self.next_describe;
+        let is_due = self.has_assignment() && Instant::now() >= self.next_describe;
         let Some((member_id, generation)) = self.consumer.group_member().filter(|_| is_due) else {
             return Ok(None);
         };

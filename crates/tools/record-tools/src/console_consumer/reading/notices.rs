@@ -26,6 +26,8 @@ use crate::console_consumer::transactions::Counts;
 /// How often an idle consumer checks for notices, and the delay before it explains empty output.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay before a terminal is told of a slow rebalance. An ordinary first one takes 3 seconds.
+const REBALANCE_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(super) struct Notices {
@@ -37,6 +39,8 @@ pub(super) struct Notices {
     had_offsets: Option<bool>,
     /// The partitions that existed at the start, if this is a group member on a terminal.
     subscribed: BTreeSet<TopicPartition>,
+    /// Whether the first rebalance has completed, or the terminal was told that it has not.
+    has_checked_first_rebalance: bool,
     /// Whether the group was checked since this member last had partitions.
     has_checked_idle_member: bool,
     /// Whether the hints for a search without a match were printed while the consumer was idle.
@@ -89,6 +93,7 @@ impl ReadLoop<'_> {
 
     /// Prints the notices that are due while the consumer waits for records.
     pub(super) async fn report_while_idle(&mut self, session: &mut Session) {
+        self.report_slow_rebalance(session);
         if self.ends.is_some() {
             return;
         }
@@ -107,6 +112,25 @@ impl ReadLoop<'_> {
 
     fn lookup_timeout(&self) -> Duration {
         with_latency_allowance(self.consumer.cluster(), LOOKUP_TIMEOUT)
+    }
+
+    /// Explains an empty terminal while the member waits for its first assignment.
+    fn report_slow_rebalance(&mut self, session: &mut Session) {
+        self.notices.has_checked_first_rebalance |= self.assignment.has_assignment();
+        if self.notices.has_checked_first_rebalance || !self.notices.is_screen_empty {
+            return;
+        }
+
+        let delay = with_latency_allowance(self.consumer.cluster(), REBALANCE_NOTICE_DELAY);
+        if self.request.by_group && self.printer.count == 0 && self.started_at.elapsed() >= delay {
+            self.notices.has_checked_first_rebalance = true;
+            let notice = format!(
+                "waiting for group '{}' to assign partitions; if a member was killed, that takes \
+                 until its session times out",
+                self.assignment.group
+            );
+            self.printer.warn(session, notice);
+        }
     }
 
     /// Warns once if a completed rebalance has left this member without partitions.
