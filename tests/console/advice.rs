@@ -42,6 +42,8 @@ fn every_command_in_the_sources_of_advice_runs() {
             .filter(|it| it.path().is_file() && it.file_name() != "tests.rs")
         {
             let source = std::fs::read_to_string(file.path()).expect("text");
+            // Join the lines of wrapped string literals, as the compiler does.
+            let source: String = source.split("\\\n").map(str::trim_start).collect();
             commands.extend(
                 complete_advice(&source, &format!(" --bootstrap-server {}", serve.broker())).1,
             );

@@ -26,6 +26,7 @@ use ottla::protocol::messages::{
     MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,
     OffsetFetchRequest, OffsetFetchResponse,
 };
+use test_support::wait::wait_until_async;
 
 use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
@@ -445,10 +446,13 @@ async fn unsubscribing_leaves_the_group() {
             .await
             .expect("no error");
     }
-    assert_eq!(
-        (consumer.assignment(), consumer.group_member()),
-        (Vec::new(), None)
-    );
+
+    assert_eq!(consumer.assignment(), []);
+    // The coordinator has the request, but its response may still be on the way.
+    wait_until_async("the member has left", async || {
+        consumer.group_member().is_none()
+    })
+    .await;
 }
 
 #[tokio::test]
