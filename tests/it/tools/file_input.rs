@@ -1,6 +1,7 @@
 //! Tests producing from files, delimited text, JSON documents and CSV.
 
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use test_support::broker::Broker;
 use tokio::io::AsyncWriteExt;
@@ -9,13 +10,8 @@ use super::{assert_fails, call_at, run_ok};
 
 /// Produces `input` to a new topic. Returns the tool's messages, then `key=value|` per record.
 async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
-    let topic = format!(
-        "t{}",
-        run_ok(call_at(broker, "ottla topics list"))
-            .await
-            .split_whitespace()
-            .count()
-    );
+    static TOPICS: AtomicU32 = AtomicU32::new(0);
+    let topic = format!("t{}", TOPICS.fetch_add(1, Ordering::Relaxed));
     broker.connect().create_topic(&topic, 1);
     let output = call_at(broker, &format!("ottla produce {topic} {flags}"))
         .input(input.as_ref())

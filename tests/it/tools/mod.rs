@@ -81,11 +81,16 @@ mod waiting;
 mod wrong_cluster;
 mod wrong_servers;
 
+use std::sync::LazyLock;
+
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
 /// Runs commands against the broker and joins their transcripts, masking addresses and topic ids.
 async fn session(broker: &Broker, lines: &[&str]) -> String {
+    static IDS: LazyLock<regex::Regex> = LazyLock::new(|| {
+        regex::Regex::new("(TopicId: |id |\"topicId\":\")[A-Za-z0-9_-]{22}").expect("a pattern")
+    });
     let address = broker.address.to_string();
     let mut transcripts = String::new();
     for line in lines {
@@ -98,9 +103,7 @@ async fn session(broker: &Broker, lines: &[&str]) -> String {
             .replace(&address, "BROKER");
         transcripts.push_str(&transcript);
     }
-    let ids =
-        regex::Regex::new("(TopicId: |id |\"topicId\":\")[A-Za-z0-9_-]{22}").expect("a pattern");
-    ids.replace_all(&transcripts, "${1}ID").into_owned()
+    IDS.replace_all(&transcripts, "${1}ID").into_owned()
 }
 
 /// Returns a call against the broker. Arguments are separated by `|`, so they may have spaces.

@@ -79,9 +79,13 @@ pub(crate) fn await_backup(
     holds: impl Fn(&Value) -> bool,
 ) -> Value {
     eventually("a backup", || {
-        serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout)
-            .ok()
-            .filter(&holds)
+        let output = try_restore(tiered, &format!("--dry-run {options}"));
+        let report: Option<Value> = serde_json::from_slice(&output.stdout).ok().filter(&holds);
+        if report.is_none() {
+            // Each attempt starts a process, and backups are 200 ms apart.
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        report
     })
 }
 
