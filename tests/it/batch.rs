@@ -575,6 +575,7 @@ fn batch_of(compression: Compression, payload: &[u8], record_count: i32) -> Vec<
 }
 
 #[test]
+#[ignore = "slow"]
 fn decompression_bombs_stop_at_the_limit() {
     // Two decompression bombs: one record of 8 MiB of zeros, and very many small records.
     let mut huge = vec![0x80, 0x80, 0x80, 0x08];

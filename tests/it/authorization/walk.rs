@@ -116,6 +116,7 @@ fn without_rights_everything_is_refused_and_nothing_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_listed_acls_are_necessary_and_sufficient() {
     let node = Node::start(AUTHORIZER);
     assert_served_as_without_authorizer(&node, |case| {

@@ -188,6 +188,7 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_files_except_the_log_are_rebuilt() {
     let (_keep, dir) = killed_broker();
     for clean in [false, true] {

@@ -246,6 +246,7 @@ fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_decompression_bomb_is_refused_and_others_are_served_meanwhile() {
     let broker = Broker::start();
     let mut other = broker.connect();

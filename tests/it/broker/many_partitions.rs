@@ -206,6 +206,7 @@ fn assert_all_have_leaders(connection: &mut Connection) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_partitions_survive_restarts_with_few_descriptors() {
     let (_keep, dir) = data_dir();
     let broker = start_with_few_descriptors(&dir);

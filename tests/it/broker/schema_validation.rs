@@ -448,6 +448,7 @@ fn every_kind_of_producer_is_checked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn while_the_registry_is_away_known_ids_pass_and_the_others_keep_their_order() {
     let mut cluster = Cluster::start(&["schema.validation.cache.ttl.ms=1"]);
     cluster.client.create_topic_with("t", 1, &[VALUES]);

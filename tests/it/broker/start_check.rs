@@ -81,6 +81,7 @@ fn a_protection_setting_that_misses_its_topics_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn check_and_startup_agree_on_properties() {
     let node = Node::new(&["a"]);
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

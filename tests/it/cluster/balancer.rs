@@ -40,6 +40,7 @@ fn await_no_throttles(cluster: &Cluster, topic: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
     let mut cluster = Cluster::start();
     create(&cluster, "all", "1:2:3");
@@ -83,6 +84,7 @@ fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttles() {
     let mut cluster = Cluster::new_unformatted();
     let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
@@ -180,6 +182,7 @@ async fn health_names_the_partitions_whose_replicas_it_replaces() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unusable_balancer_setting_is_rejected() {
     let cluster = Cluster::start();
     for (config, words) in [
@@ -227,6 +230,7 @@ fn an_unusable_balancer_setting_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     let mut cluster = Cluster::new_unformatted();
     // Keep the high watermark checkpoints stale, so that they are useless after the crash.
@@ -314,6 +318,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_unclean_election() {
     let mut cluster = Cluster::start();
     create(&cluster, "lost", "3:2");

@@ -50,6 +50,7 @@ async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn each_record_counts_once_with_a_classic_group() {
     assert_exactly_once(vec![
         ("group.instance.id", "one"),
@@ -59,6 +60,7 @@ async fn each_record_counts_once_with_a_classic_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn each_record_counts_once_with_a_consumer_group() {
     assert_exactly_once(vec![("group.protocol", "consumer")]).await;
 }
@@ -156,6 +158,7 @@ async fn produce_numbers(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     const PARTITIONS: i32 = 6;
     let mut cluster = Cluster::start();

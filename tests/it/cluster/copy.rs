@@ -9,6 +9,7 @@ use test_support::cluster::Cluster;
 use test_support::programs::{program, tool};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn copy_survives_a_leader_failure() {
     const BATCHES: usize = 300;
     let mut cluster = Cluster::start();

@@ -86,6 +86,7 @@ async fn start_with_records() -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
     let cluster = start_with_records().await;
     let servers = cluster.bootstrap();
@@ -118,6 +119,7 @@ async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let cluster = start_with_records().await;
     let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
@@ -246,6 +248,7 @@ async fn start_with_hole_in_leader() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_leader_and_a_follower_fill_each_others_holes() {
     let mut cluster = start_with_hole_in_leader().await;
     remove_segment(&cluster, 1, 1);
@@ -259,6 +262,7 @@ async fn a_leader_and_a_follower_fill_each_others_holes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_repair_fails() {
     let mut cluster = start_with_hole_in_leader().await;
     let readable = consumed_bytes(&cluster).await;

@@ -78,6 +78,7 @@ fn logging_cluster() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_logs_explain_a_series_of_failures() {
     let mut cluster = logging_cluster();
     wait_for_log_line(

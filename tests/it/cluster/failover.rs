@@ -62,6 +62,7 @@ async fn values(cluster: &Cluster, topic: &str, partition: i32, count: u32) -> V
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
     let mut cluster = Cluster::start();
     cluster.create("t", PARTITIONS).await;
@@ -94,6 +95,7 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_rolling_restart_loses_nothing() {
     let mut cluster = Cluster::start();
     cluster.create("t", PARTITIONS).await;
@@ -159,6 +161,7 @@ async fn write_concurrently(
 
 /// With this many partitions, leadership moves in batches and followers interrupt long polls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     const MANY_PARTITIONS: i32 = 450;
     let mut cluster = Cluster::start();

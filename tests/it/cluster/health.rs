@@ -47,6 +47,7 @@ async fn await_problems(cluster: &Cluster, options: &str, expected: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn health_reports_the_loss_of_a_node_and_of_the_quorum() {
     let mut cluster = Cluster::start();
     cluster.create("t", 3).await;

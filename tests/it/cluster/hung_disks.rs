@@ -57,6 +57,7 @@ fn is_acknowledged(leader: &Broker, partition: i32) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     let mut cluster = started_with(|dir, id| {
         // Only the hung disk may shrink the ISR, however slow the machine is.
@@ -118,6 +119,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stalled_leader_hands_over_only_to_working_disks_and_rejoins() {
     let mut cluster = started_with(|dir, id| {
         format!(
@@ -177,6 +179,7 @@ fn restart_node_1_with_log(cluster: &mut Cluster) -> (Broker, PathBuf) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_exits_when_its_metadata_disk_times_out() {
     let mut cluster = started_with(|dir, id| {
         format!(

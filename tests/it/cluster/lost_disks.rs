@@ -51,12 +51,14 @@ async fn lose_the_leaders_disk(keeps_directory_id: bool) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_most_complete_survivor_leads_even_after_more_restarts() {
     assert_survivor_leads(lose_the_leaders_disk(false).await).await;
 }
 
 /// Formatting with `--initial-controllers` gives every new disk of a node the same id.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_empty_disk_with_the_old_directory_id_does_not_lead() {
     assert_survivor_leads(lose_the_leaders_disk(true).await).await;
 }

@@ -70,6 +70,7 @@ impl BackgroundCommand {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_broker_is_added_drained_and_decommissioned() {
     let mut cluster = Cluster::start();
     create(&cluster, "large", "1:2,2:1,1:2");

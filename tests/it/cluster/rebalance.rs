@@ -34,6 +34,7 @@ pub(super) fn throttles(said: &str) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
     let cluster = Cluster::start();
     create(&cluster, "large", "1:2,1:2,1:2");

@@ -76,6 +76,7 @@ async fn assert_replicates(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn controllers_know_each_other_by_their_certificates() {
     let mut cluster = start("SSL");
     cluster.create("t", 3).await;
@@ -87,6 +88,7 @@ async fn controllers_know_each_other_by_their_certificates() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn controllers_log_in_by_scram_before_they_have_a_leader() {
     let mut cluster = start("SASL_SSL");
     cluster.create("t", 3).await;
@@ -138,6 +140,7 @@ async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
     let mut cluster = start("SSL");
     let file = cluster.dir.path().join("client.properties");

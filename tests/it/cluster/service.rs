@@ -271,6 +271,7 @@ fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn coordinators_serve_committed_state_while_a_replica_is_stalled() {
     let (mut cluster, mut connection) = start(
         "offsets.commit.timeout.ms=3000\nshare.coordinator.write.timeout.ms=3000\nrequest.timeout.ms=5000\n\

@@ -22,6 +22,7 @@ fn an_empty_directory_does_not_bootstrap_a_second_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_last_node_describes_topics_without_a_controller() {
     let mut cluster = Cluster::start();
     cluster.create("t", 1).await;

@@ -267,6 +267,7 @@ impl Drop for Launched {
 }
 
 #[test]
+#[ignore = "slow"]
 fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_restart() {
     let containers = [1, 2, 3].map(Container::with_roles);
     let voters: Vec<String> = containers

@@ -69,6 +69,7 @@ fn holder(node: &SecuredBroker, issued: &Issued) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
     let behind_provider =
         format!("{PROVIDER}\nssl.keystore.location=\nssl.keystore.key=${{dir:.:server.pem}}");

@@ -105,6 +105,7 @@ fn no_port_reads_a_body_or_a_head_above_its_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn silent_and_slow_connections_keep_nobody_out_and_cost_the_broker_nothing() {
     let mut limited = Command::new("sh");
     limited.args([

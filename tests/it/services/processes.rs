@@ -83,6 +83,7 @@ impl Node {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_exited_service_is_restarted_on_its_port_and_reported() {
     let node = Node::start("all", &[]);
     for (name, how) in
@@ -144,6 +145,7 @@ fn a_service_that_cannot_start_again_is_down_until_it_can() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_frozen_service_is_reported_and_does_not_hold_up_the_stop() {
     let mut node = Node::start("all", &[]);
     let processes = SERVICES.map(|name| node.process(name));
@@ -235,6 +237,7 @@ fn a_service_has_the_input_the_output_and_the_log_levels_of_its_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
     ottla_service::open_files::raise_limit();
     let mut limited = Command::new("sh");

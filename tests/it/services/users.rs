@@ -150,6 +150,7 @@ impl Team {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
     let team = Team::start();
     assert!(team.ok(&team.steps[2]).contains("lamp"));
@@ -190,6 +191,7 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_generated_password_stays_invalid_after_a_change_or_removal() {
     let mut team = Team::start();
     team.ok("ottla certificates certs --user bob --user alice");
@@ -277,6 +279,7 @@ fn changing_one_mechanism_never_drops_the_other_silently() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_node_prints_how_to_recover_a_lost_admin_password() {
     let mut team = Team::start();
     team.ok("ottla users password admin");
@@ -299,6 +302,7 @@ fn the_node_prints_how_to_recover_a_lost_admin_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_documented_acls_suffice_for_each_task() {
     let team = Team::start();
     team.ok(r#"

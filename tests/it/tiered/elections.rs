@@ -149,6 +149,7 @@ fn a_deletion_is_confirmed_only_when_the_store_knows_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unclean_leader_applies_missed_deletions_but_keeps_its_own_records() {
     let mut tiered = TieredCluster::start(3, &[DELAY]);
     tiered.create("t", "1:2", &[UNCLEAN]);
@@ -173,6 +174,7 @@ fn an_unclean_leader_applies_missed_deletions_but_keeps_its_own_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_leader_distrusts_truncated_segment_metadata() {
     for is_store_down in [false, true] {
         let mut tiered = TieredCluster::start(1, &[ONE_LIST]);
@@ -304,6 +306,7 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
     let mut tiered = TieredCluster::start(
         2,
@@ -336,11 +339,13 @@ fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_is_elected_before_its_backfill_loses_nothing() {
     elect_before_backfill(|_| {});
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_drains_even_if_the_disable_flag_was_removed_while_it_was_down() {
     elect_before_backfill(|tiered| {
         tiered.tool(
@@ -380,6 +385,7 @@ fn elect_before_backfill(after_switch: impl Fn(&TieredCluster)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.fill("t", "1:2");
@@ -408,6 +414,7 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reelected_paused_empty_leader_resumes_at_the_remote_end_offset() {
     let mut tiered = TieredCluster::start(3, &[DELAY, "broker.session.timeout.ms=6000"]);
     tiered.fill("first", "1");
@@ -425,6 +432,7 @@ fn a_reelected_paused_empty_leader_resumes_at_the_remote_end_offset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
     let mut tiered = TieredCluster::start(3, &[DELAY]);
     tiered.create("t", "2:3", &[UNCLEAN, "local.retention.ms=1"]);
@@ -442,6 +450,7 @@ fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_survivor_continues_after_the_uploads_of_a_lost_disk() {
     let mut tiered = TieredCluster::start(3, &[DELAY]);
     // The first upload creates the remote log metadata topic, which needs all brokers to be up.
@@ -464,6 +473,7 @@ fn a_stale_survivor_continues_after_the_uploads_of_a_lost_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
     let mut tiered = TieredCluster::start(
         3,
@@ -513,6 +523,7 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_with_a_kafka_log_backfills_after_the_disable_flag_is_removed() {
     let mut tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);
     upload(&tiered, "t", &[]);

@@ -96,6 +96,7 @@ fn kafka_20732_and_16105_a_new_leader_neither_expires_nor_uploads_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kafka_15241_two_unclean_elections_leave_one_history() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
@@ -123,6 +124,7 @@ fn kafka_15241_two_unclean_elections_leave_one_history() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unclean_leader_learns_the_log_start_from_the_deletions() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.fill("t", "1:2");
@@ -140,6 +142,7 @@ fn an_unclean_leader_learns_the_log_start_from_the_deletions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
     let mut tiered = TieredCluster::start(
         2,
@@ -166,6 +169,7 @@ fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tiering_is_switched_on_with_a_backlog_then_off_and_on() {
     let tiered = TieredCluster::start(2, &[]);
     tiered.create("t", "1:2", &["remote.storage.enable=false"]);

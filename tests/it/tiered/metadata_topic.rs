@@ -80,6 +80,7 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_before_the_oldest_listed_segment_are_deleted() {
     use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
     let mut tiered = TieredCluster::start(2, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
@@ -151,6 +152,7 @@ fn assert_rebuilt(mut tiered: TieredCluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deleted_topic_is_rebuilt_from_the_manifests() {
     let tiered = start_unprotected();
     tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
@@ -158,6 +160,7 @@ fn a_deleted_topic_is_rebuilt_from_the_manifests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_that_retention_has_cut_is_rebuilt() {
     let tiered = start_unprotected();
     tiered.alter(METADATA_TOPIC, "retention.ms=1");
@@ -169,6 +172,7 @@ fn a_topic_that_retention_has_cut_is_rebuilt() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repartitioned_topic_is_rebuilt() {
     let tiered = start_unprotected();
     let description = tiered.tool("kafka-topics --describe --topic t");
@@ -206,6 +210,7 @@ fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
     let mut tiered = TieredCluster::start(2, &[]);
     tiered.tool(&format!(

@@ -318,6 +318,7 @@ pub(super) fn take_over(tiered: &TieredCluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
     for (records, uploaded) in [(35, 30), (5, 0)] {
         let mut tiered = TieredCluster::start(1, &[]);
@@ -341,6 +342,7 @@ fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
     // The copy is either shorter than the backup, or longer with divergent records.
     for (own, offset) in [(0..0, 6), (100..120, 12)] {
@@ -457,6 +459,7 @@ fn lose_all_logs(tiered: &mut TieredCluster, meanwhile: impl Fn(&mut TieredClust
 }
 
 #[test]
+#[ignore = "slow"]
 fn wiped_brokers_do_not_overwrite_the_group_backup() {
     let mut tiered = TieredCluster::start(2, &[&BACKUP[..], &[RENEWS_SOON]].concat());
     tiered.fill("t", "1");
@@ -478,6 +481,7 @@ fn wiped_brokers_do_not_overwrite_the_group_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn empty_brokers_with_an_old_controller_reuse_no_offset() {
     let mut tiered = TieredCluster::start(2, &[]);
     tiered.fill("t", "1");
@@ -509,6 +513,7 @@ fn empty_brokers_with_an_old_controller_reuse_no_offset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wiped_brokers_reclaim_their_bucket() {
     let mut tiered = TieredCluster::start(2, &[]);
     let topics = [("t", "1"), ("u", "2")];

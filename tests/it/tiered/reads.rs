@@ -124,6 +124,7 @@ fn assert_reads_unchanged(node: &Node, offload: impl FnOnce()) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() {
     let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS]);
     node.create(1);

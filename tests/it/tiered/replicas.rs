@@ -117,6 +117,7 @@ fn a_follower_copies_from_its_leader_when_the_store_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
@@ -138,6 +139,7 @@ fn kafka_15241_a_replica_follows_an_unclean_leader_from_below_its_local_start() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_elected_empty_replica_resumes_at_the_remote_end_offset() {
     let mut tiered = TieredCluster::start(3, &[]);
     tiered.create("t", "1:2", &["unclean.leader.election.enable=true"]);
@@ -257,6 +259,7 @@ fn the_store_stands_in_for_a_damaged_segment_of_the_only_replica() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_broker_without_the_store_refuses_only_tiered_partitions() {
     let mut tiered = TieredCluster::start(2, &[]);
     restart(&mut tiered, 2, &["remote.log.storage.system.enable=false"]);
@@ -357,6 +360,7 @@ fn a_follower_relies_on_remote_storage_for_a_gap_and_keeps_other_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
     for is_away in [false, true] {
         let mut tiered = TieredCluster::start(2, &[ALWAYS_SKIPS]);

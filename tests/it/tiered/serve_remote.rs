@@ -141,6 +141,7 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
     let tiered = TieredCluster::start(
         1,

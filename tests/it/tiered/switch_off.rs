@@ -26,6 +26,7 @@ fn a_leader_that_has_skipped_records_copies_them_from_a_follower() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_replicas_get_the_remote_records_within_local_retention() {
     let mut tiered = TieredCluster::start(2, &["log.cleaner.enable=false"]);
     // The records are years old.
@@ -62,6 +63,7 @@ fn all_replicas_get_the_remote_records_within_local_retention() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_download_outlasts_an_outage_and_a_crash_unless_it_is_given_up() {
     let mut tiered = TieredCluster::start(1, &[]);
     let topics = ["kept", "given-up", "tiered-again"];

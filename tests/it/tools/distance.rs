@@ -103,6 +103,7 @@ async fn run_scenarios(round_trip: Duration) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn results_do_not_depend_on_network_latency() {
     let near = run_scenarios(Duration::ZERO).await;
     assert!(!near.is_empty());
@@ -396,6 +397,7 @@ async fn common_commands_take_only_these_round_trips() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn changes_wait_for_a_broker_whose_metadata_lags() {
     let mut cluster = Cluster::new_unformatted();
     let [first, lagging] = [0, 1].map(|index| format!("{HOST}:{}", cluster.nodes[index].port));

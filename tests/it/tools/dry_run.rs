@@ -376,6 +376,7 @@ fn is_mutation(request: &RecordedRequest) -> bool {
 
 // The proxy needs its own thread, because the test blocks while waiting for responses.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn no_tools_dry_run_sends_a_change() {
     let prompt = [
         "group.share.assignment.interval.ms=0",

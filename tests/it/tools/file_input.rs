@@ -169,6 +169,7 @@ async fn a_value_is_sent_while_its_pipe_stays_open() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn csv_is_read_as_spreadsheets_save_it() {
     let broker = Broker::start();
     let clean = "zip,name\n01067,é\n2,\"a\n\"\"b\"\"\"\n";

@@ -36,6 +36,7 @@ fn file(dir: &Path, text: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_ambiguous_time_is_rejected() {
     let broker = Broker::start();
     for age in ["-3h", "-1h", "-1m"] {

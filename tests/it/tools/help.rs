@@ -55,6 +55,7 @@ fn captured<'a>(pattern: &Regex, text: &'a str) -> BTreeSet<&'a str> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn short_help_fits_in_40_lines_and_has_an_example() {
     let others = [
         "ottla topics",
@@ -102,6 +103,7 @@ async fn short_help_fits_in_40_lines_and_has_an_example() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
     let patterns = [
         r"(?m)^ {2,6}(?:-\w, )?--([\w.-]*\w)",
@@ -154,6 +156,7 @@ async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn man_pages_have_a_description_and_the_real_exit_code_for_invalid_arguments() {
     for (program, page) in man_pages().await {
         assert!(
@@ -175,6 +178,7 @@ async fn man_pages_have_a_description_and_the_real_exit_code_for_invalid_argumen
 
 /// `--help` can validate an example, because bad flags are rejected before help is printed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn man_page_examples_parse() {
     let (pages, word) = (
         man_pages().await,

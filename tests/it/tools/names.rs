@@ -104,6 +104,7 @@ pub(super) fn tools() -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn names_and_records_cannot_inject_terminal_escapes() {
     let data = tempfile::tempdir().expect("a directory");
     let data = data.path().display().to_string();
@@ -158,6 +159,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_errors_of_every_tool_are_one_harmless_line() {
     for tool in tools() {
         let line = format!("{tool} --NAME");

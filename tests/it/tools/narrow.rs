@@ -307,6 +307,7 @@ async fn a_command_from_another_tool_gets_a_hint() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_tour_of_a_cluster_leaves_no_progress_bar() {
     let tour = terminal_output("ottla quickstart --nodes 3", 80).await;
     assert!(

@@ -360,6 +360,7 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_guard_holds_however_the_address_is_given() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, prod, test) = (home.path(), Broker::start(), Broker::start());

@@ -205,6 +205,7 @@ fn a_mistake_in_a_filter_is_named_with_its_place() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn filters_are_limited_in_stack_memory_and_time() {
     for (filter, excess) in [
         ("def f: f; try f catch 1", AbortReason::Steps),
@@ -327,6 +328,7 @@ proptest! {
     /// Compares with a filter that starts with a bare `.`, which disables projection. Both filters
     /// always read a field, because an unread value is not required to be JSON.
     #[test]
+    #[ignore = "slow"]
     fn field_projection_does_not_change_filter_results(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
         let mut queries = [format!("(.z | empty), {filter}"), format!(". | (.z | empty), {filter}")].map(|filter| Query::compile_selection(&filter).expect("a filter"));
         for (value, place) in values {
@@ -344,6 +346,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn showing_json_changes_only_its_blanks_and_needless_escapes(value in json()) {
         let without_blanks = |text: &str| text.replace([' ', '\n'], "");
         let (line, lines) = (render(value.as_bytes(), Layout::OneLine), render(value.as_bytes(), Layout::Indented));

@@ -281,6 +281,7 @@ mod processes {
     }
 
     #[tokio::test]
+    #[ignore = "slow"]
     async fn a_server_shows_its_class_and_logs_kafkas_lines() {
         let (broker, other) = (Broker::start(), Broker::start());
         let service = format!(

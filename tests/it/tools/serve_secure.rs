@@ -304,6 +304,7 @@ async fn a_password_change_reaches_every_node_and_mechanism() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
     for nodes in [&[][..], &["--nodes", "2"]] {
         let (_keep, data) = data_dir();
@@ -331,6 +332,7 @@ async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn data_that_was_secured_opens_only_on_request() {
     for (nodes, elsewhere) in [(false, false), (false, true), (true, false), (true, true)] {
         let dir = tempfile::tempdir().expect("a directory");

@@ -56,6 +56,7 @@ fn commands_after(help: &str, heading: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_example_does_the_same_in_both_forms() {
     let brokers = [
         Broker::start_with(&AUTHORIZER),

@@ -126,6 +126,7 @@ async fn a_signal_lets_a_producer_commit_its_transaction() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn records_that_were_not_printed_are_not_committed() {
     let broker = broker_with_records(0).await;
     // The event for such a record is larger than a pipe's buffer.

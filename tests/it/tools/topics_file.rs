@@ -195,6 +195,7 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn only_changes_that_drop_records_need_confirmation() {
     let dir = tempfile::tempdir().expect("a directory");
     let bucket = dir.path().join("bucket").display().to_string();

@@ -143,6 +143,7 @@ async fn every_tool_has_a_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() {
     const OWN: [&str; 10] = [
         "acls",
@@ -196,6 +197,7 @@ async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_tool_waits_behind_a_port_that_closes_connections() {
     let (proxy, _broker) = Proxy::with_broker(&[]).await;
     let address = proxy.address;

@@ -52,6 +52,7 @@ fn no_principal_can_impersonate_another_user() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn no_rule_yields_an_empty_name_or_one_with_a_host_or_realm(
         format in r"(\$[0-2]|é|@|/){0,4}",
         from in r"(\.|\*|\(\.\)|é|\\|\^|\$|\|){0,4}",

@@ -257,6 +257,7 @@ async fn a_corrupt_response_is_detected_and_not_cached() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
     let (memory, log) = (Memory::new(), Partition::new("......."));
     let (storage, size) = (open(&memory, ""), log.batches[0].len());

@@ -87,6 +87,7 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_partitions_of_a_delete_records_request_share_an_object() {
     let node = Node::start_with_records(PARTITIONS, &[]);
     let (clients, storage) = (

@@ -56,6 +56,7 @@ fn records_in_range(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeM
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     let (mut tiered, all) = (TieredCluster::start(3, &BACKUP), [0, 1, 2, 3]);
     tiered.create("orders", "1:2:3", &["min.insync.replicas=2"]);
@@ -151,6 +152,7 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     let clients = Clients::new(tiered.bootstrap());

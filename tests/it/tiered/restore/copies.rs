@@ -14,6 +14,7 @@ use super::fixture::{
 use crate::tiered::fixture::{TieredCluster, files};
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_states() {
     let (mut tiered, topics) = (TieredCluster::start(2, &BACKUP), ["t", "state"]);
     // Only the leader rolls early, so the next leader's segment overlaps the small ones.

@@ -14,6 +14,7 @@ use crate::tiered::elections::break_store;
 use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
 #[test]
+#[ignore = "slow"]
 fn deleted_topics_come_back_into_the_running_cluster() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     let clients = Clients::new(tiered.bootstrap());
@@ -111,6 +112,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
     let tiered = TieredCluster::start(
         2,

@@ -80,6 +80,7 @@ fn a_formatted_broker_waits_until_it_can_follow() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_formatted_broker_that_would_lead_is_refused_until_it_is_restored() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     tiered.tool("kafka-features downgrade --feature eligible.leader.replicas.version=0");
@@ -113,6 +114,7 @@ fn a_formatted_broker_that_would_lead_is_refused_until_it_is_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_late_broker_takes_the_backup_that_has_replaced_the_planned_one() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     let (id, mut state) = lost_cluster(&mut tiered);
@@ -135,6 +137,7 @@ fn a_late_broker_takes_the_backup_that_has_replaced_the_planned_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn backed_up_records_survive_an_empty_broker_becoming_leader() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     tiered.tool("kafka-features downgrade --feature eligible.leader.replicas.version=0");

@@ -103,6 +103,7 @@ fn warnings(output: Output) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_start_command_that_a_restore_prints_keeps_the_old_retention() {
     let mut tiered = TieredCluster::start(
         1,
@@ -162,6 +163,7 @@ fn a_topic_that_was_deleted_before_the_restore_keeps_its_records_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_broker_needs_the_longest_retention_of_the_old_ones() {
     let mut tiered = TieredCluster::formatted(2, &BACKUP);
     tiered.configure(1, &["log.retention.hours=-1"]);

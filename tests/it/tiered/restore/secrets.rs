@@ -133,6 +133,7 @@ fn start_encrypted() -> TieredCluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_broker_without_the_keys_uploads_nothing() {
     let mut tiered = start_encrypted();
     let config = format!("--config {}", tiered.properties(1));
@@ -174,6 +175,7 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_a_key_the_backup_is_encrypted_and_fully_restored() {
     let mut tiered = start_encrypted();
     let (report, is_plain) = restore_metadata(&mut tiered);

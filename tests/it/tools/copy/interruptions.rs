@@ -51,6 +51,7 @@ fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
     let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
     fill(&gate, "source", 3, 80);

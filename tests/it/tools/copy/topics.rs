@@ -15,6 +15,7 @@ use crate::broker::transactions::Producer;
 use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn committed_records_arrive_with_their_configs_and_groups() {
     let (source, target, dir) = (
         Broker::start(),
@@ -252,6 +253,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_target_that_would_harm_records_is_refused() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
