@@ -14,6 +14,12 @@ use test_support::wait::{TIMEOUT, eventually};
 
 pub(crate) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
+/// Creating the default 50 partitions of each coordinator's topic would be much of a test's work.
+const SMALL_INTERNAL_TOPICS: [&str; 2] = [
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+];
+
 pub(crate) struct Broker {
     pub(crate) process: Process,
     pub(crate) address: String,
@@ -30,7 +36,12 @@ impl Broker {
             "group.initial.rebalance.delay.ms=0",
             "group.min.session.timeout.ms=100",
         ];
-        let broker = test_support::broker::Broker::with_properties(properties.iter().chain(&quick));
+        let broker = test_support::broker::Broker::with_properties(
+            properties
+                .iter()
+                .chain(&quick)
+                .chain(&SMALL_INTERNAL_TOPICS),
+        );
         Broker {
             address: broker.address.to_string(),
             process: broker.process,

@@ -3,9 +3,11 @@
 use std::fs::File;
 
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla::protocol::messages::MetadataRequest;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::connection::Connection;
 use test_support::http::http;
 use test_support::process::Process;
 use test_support::programs::ottla;
@@ -69,11 +71,16 @@ impl Mirror {
     }
 
     fn copies(&self, topic: &str, count: usize) -> Vec<String> {
+        let mut connection = Connection::open(self.b.address.parse().expect("an address"));
+        let all_topics = MetadataRequest {
+            topics: None,
+            ..Default::default()
+        };
         eventually(topic, || {
-            self.b
-                .tool(&["topics", "--list"])
-                .lines()
-                .any(|line| line == topic)
+            let topics = connection.call(&all_topics, 12).topics;
+            topics
+                .iter()
+                .any(|it| it.name.as_deref() == Some(topic))
                 .then_some(())
         });
         self.b.consume(topic, count)

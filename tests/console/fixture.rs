@@ -15,6 +15,12 @@ use test_support::programs::{ottla, output_of};
 use test_support::wait::{TIMEOUT, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+/// Creating the default 50 partitions of each coordinator's topic would be much of a test's work.
+const SMALL_INTERNAL_TOPICS: [&str; 2] = [
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+];
+
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -58,6 +64,10 @@ impl Process {
             "--override",
             "group.initial.rebalance.delay.ms=0",
         ]);
+        // A cluster keeps the defaults, so that each node leads some of the partitions.
+        if !words.contains(&"--nodes") {
+            command.args(SMALL_INTERNAL_TOPICS.map(|it| ["--override", it]).concat());
+        }
         Process::start(command.args(words))
     }
 

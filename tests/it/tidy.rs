@@ -102,8 +102,14 @@ const VOCABULARY: &[(&str, &str)] = &[
     ("workshop", "context"),
 ];
 
-/// The comment width at which the check fails. For readability, wrap comments at 100 columns.
-const COMMENT_COLUMNS: usize = 110;
+/// The maximum width of a line of prose in a comment.
+const COMMENT_COLUMNS: usize = 100;
+
+/// The attribute that leaves a test out of the default run. It is the only allowed way to do so.
+const SLOW_ATTRIBUTE: &str = concat!("#[ign", "ore = \"slow\"]");
+
+/// The largest share of the tests that may be marked as slow.
+const MAX_SLOW_PERCENT: usize = 5;
 
 /// The size at which a crate must be split, in names, keywords and numbers, including its tests.
 const MAX_WORDS_IN_A_CRATE: usize = 141_000;
@@ -550,14 +556,42 @@ fn no_marker_of_unfinished_work_is_committed() {
     for folder in ["src", "crates", "tests", "examples"] {
         for file in files_below(&root().join(folder), "rs") {
             let text = std::fs::read_to_string(&file).expect("a readable file");
-            for (number, line) in text.lines().enumerate() {
-                if markers.iter().any(|marker| line.contains(marker.as_str())) {
-                    found.push(format!("{}:{}: {line}", file.display(), number + 1));
+            // One search of a file is much cheaper than a search of each line.
+            for marker in markers
+                .iter()
+                .filter(|marker| text.contains(marker.as_str()))
+            {
+                for (number, line) in text.lines().enumerate() {
+                    if line.contains(marker.as_str()) && line.trim() != SLOW_ATTRIBUTE {
+                        found.push(format!("{}:{}: {line}", file.display(), number + 1));
+                    }
                 }
             }
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn few_tests_are_marked_as_slow() {
+    let (mut tests, mut slow) = (0_usize, 0_usize);
+    for folder in ["src", "crates", "tests"] {
+        for file in files_below(&root().join(folder), "rs") {
+            let text = std::fs::read_to_string(&file).expect("a readable file");
+            for line in text.lines().map(str::trim_ascii_start) {
+                if line.starts_with("#[test]") || line.starts_with("#[tokio::test") {
+                    tests += 1;
+                } else if line == SLOW_ATTRIBUTE {
+                    slow += 1;
+                }
+            }
+        }
+    }
+    assert!(
+        slow * 100 <= tests * MAX_SLOW_PERCENT,
+        "{slow} of {tests} tests are marked as slow, which is more than {MAX_SLOW_PERCENT} %; \
+         make some of them cheaper"
+    );
 }
 
 /// The allowed import cycles: the crate, the files or directories involved, and the reason.
@@ -725,20 +759,45 @@ fn a_cycle_is_found_however_files_name_each_other() {
     );
 }
 
-/// Splits text into lowercase words, also inside `snake_case` and `CamelCase` names.
-fn words(text: &str) -> impl Iterator<Item = Vec<u8>> {
-    let is_same_word = |a: &u8, b: &u8| {
-        a.is_ascii_alphabetic()
-            && (b.is_ascii_lowercase() || a.is_ascii_uppercase() && b.is_ascii_uppercase())
-    };
-    text.as_bytes()
-        .chunk_by(is_same_word)
-        .filter(|word| word.len() > 3)
-        .map(<[u8]>::to_ascii_lowercase)
+/// Returns the words of more than three letters, also inside `snake_case` and `CamelCase` names.
+fn words(text: &str) -> impl Iterator<Item = &[u8]> {
+    let bytes = text.as_bytes();
+    let mut end = 0;
+
+    // Iterator adapters are several times slower than these loops in an unoptimized build.
+    std::iter::from_fn(move || {
+        while end < bytes.len() {
+            let start = end;
+            end += 1;
+            while end < bytes.len()
+                && matches!(
+                    (bytes[end - 1], bytes[end]),
+                    (b'a'..=b'z' | b'A'..=b'Z', b'a'..=b'z') | (b'A'..=b'Z', b'A'..=b'Z')
+                )
+            {
+                end += 1;
+            }
+            if end - start > 3 {
+                return Some(&bytes[start..end]);
+            }
+        }
+        None
+    })
 }
 
 #[test]
 fn names_and_comments_use_the_usual_terms() {
+    // An index by first letter and length rules out most words without a comparison.
+    let bucket = |word: &[u8]| usize::from(word[0] % 32) * 32 + word.len() % 32;
+    let mut forbidden: Vec<Vec<(String, &str, &str)>> = vec![Vec::new(); 32 * 32];
+    for &(word, term) in VOCABULARY {
+        for suffix in ["", "s", "ed"] {
+            let form = format!("{word}{suffix}");
+            let index = bucket(form.as_bytes());
+            forbidden[index].push((form, word, term));
+        }
+    }
+
     let mut wrong = Vec::new();
     for file in files_below(&crates(), "rs") {
         let text = std::fs::read_to_string(&file).expect("a readable file");
@@ -747,16 +806,18 @@ fn names_and_comments_use_the_usual_terms() {
         }
         // Skip string literals, because released output must not change.
         let outside_literals = code::tokens(&text).filter(|(kind, _)| *kind != code::Kind::Literal);
-        let used: BTreeSet<_> = outside_literals
-            .flat_map(|(_, token)| words(token))
-            .collect();
-        for (word, term) in VOCABULARY {
-            if ["", "s", "ed"]
-                .iter()
-                .any(|suffix| used.contains(format!("{word}{suffix}").as_bytes()))
-            {
-                wrong.push(format!("{}: write {term}, not {word}", file.display()));
+        let mut found = BTreeSet::new();
+        for (_, token) in outside_literals {
+            for used in words(token) {
+                for (form, word, term) in &forbidden[bucket(used)] {
+                    if used.eq_ignore_ascii_case(form.as_bytes()) {
+                        found.insert((*word, *term));
+                    }
+                }
             }
+        }
+        for (word, term) in found {
+            wrong.push(format!("{}: write {term}, not {word}", file.display()));
         }
         // Tables, drawings and single long words may be wider.
         let is_prose = |line: &&str| {
@@ -767,8 +828,8 @@ fn names_and_comments_use_the_usual_terms() {
         };
         for line in text
             .lines()
+            .filter(|line| line.len() > COMMENT_COLUMNS && line.chars().count() > COMMENT_COLUMNS)
             .filter(is_prose)
-            .filter(|line| line.chars().count() > COMMENT_COLUMNS)
         {
             wrong.push(format!("{}: wrap at 100 columns: {line}", file.display()));
         }

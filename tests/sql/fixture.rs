@@ -15,6 +15,12 @@ pub(crate) const CLICKS: &str = "CREATE STREAM clicks (name STRING KEY, n INT) W
 pub(crate) const TOTALS: &str =
     "CREATE TABLE totals AS SELECT name, SUM(n) total FROM clicks GROUP BY name;";
 
+/// Creating the default 50 partitions of each coordinator's topic would be much of a test's work.
+pub(crate) const SMALL_INTERNAL_TOPICS: [&str; 2] = [
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+];
+
 /// Returns `ottla` with these arguments. It logs only warnings and errors.
 pub(crate) fn ottla(words: &[&str]) -> Command {
     let mut command = programs::ottla(words);
@@ -39,8 +45,12 @@ impl Broker {
             "group.streams.min.session.timeout.ms=100",
             "group.streams.min.heartbeat.interval.ms=10",
         ];
-        let broker =
-            test_support::broker::Broker::with_properties(settings.iter().chain(&short_sessions));
+        let broker = test_support::broker::Broker::with_properties(
+            settings
+                .iter()
+                .chain(&short_sessions)
+                .chain(&SMALL_INTERNAL_TOPICS),
+        );
         Broker {
             address: broker.address.to_string(),
             _process: broker.process,

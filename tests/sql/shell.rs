@@ -9,6 +9,8 @@ use test_support::process::Process;
 use test_support::programs::program;
 use test_support::wait::wait_until;
 
+use crate::fixture::SMALL_INTERNAL_TOPICS;
+
 /// A broker with its services, and a home for the user.
 pub(crate) struct TestEnv {
     node: Process,
@@ -35,6 +37,7 @@ impl TestEnv {
         let mut command = program("ottla");
         command
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"])
+            .args(SMALL_INTERNAL_TOPICS.map(|it| ["--override", it]).concat())
             .env("KAFKA_LOG", "error")
             .env("HOME", home.path());
         command

@@ -75,13 +75,16 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
         }
         names
     };
-    let test_module = Regex::new(
+    static TEST_MODULE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(
         r#"#\[cfg\(test\)\]\s*(?:#\[path = "([^"]+)\.rs"\]\s*)?(?:pub(?:\([a-z]+\))? )?mod (\w+);"#,
     )
-    .expect("valid");
-    let not_code =
+    .expect("valid")
+    });
+    static NOT_CODE: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r##"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|"(?:\\.|[^"\\])*"|'(?:\\[^']+|[^'\\])'"##)
-            .expect("valid");
+            .expect("valid")
+    });
     let mut tests: BTreeSet<Module> = BTreeSet::new();
     let mut texts = BTreeMap::new();
     for file in files {
@@ -89,7 +92,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
             module_of(file),
             std::fs::read_to_string(file).expect("a readable file"),
         );
-        for found in test_module.captures_iter(&text) {
+        for found in TEST_MODULE.captures_iter(&text) {
             tests.insert(match found.get(1) {
                 // A `#[path]` attribute is relative to the file's directory.
                 Some(path) => module_of(&file.with_file_name(format!("{}.rs", path.as_str()))),
@@ -101,7 +104,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
     texts.retain(|module, _| !(0..=module.len()).any(|length| tests.contains(&module[..length])));
     let source = |text: &String| {
         let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-        let text = not_code.replace_all(code, " ").into_owned();
+        let text = NOT_CODE.replace_all(code, " ").into_owned();
         let (scope, globs) = imports(&text);
         Source { text, scope, globs }
     };
@@ -114,11 +117,11 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
 /// Returns a file's named imports and glob imports.
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let (mut scope, mut globs) = (Scope::new(), Vec::new());
-    static DECLARATION: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid")
-    });
-    for found in DECLARATION.captures_iter(text) {
-        for import in expand_use_tree(&found[1]) {
+    static DECLARATION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use [^;]+;").expect("valid"));
+    for found in DECLARATION.find_iter(text) {
+        let (_, tree) = found.as_str().split_once("use ").expect("a declaration");
+        for import in expand_use_tree(tree.trim_end_matches(';')) {
             let (path, name) = import.split_once(" as ").unwrap_or((&import, ""));
             let mut names: Vec<String> = path
                 .split("::")
@@ -196,13 +199,16 @@ fn used_modules<'a>(
     let mut used: BTreeSet<&Module> = paths
         .filter_map(|path| resolve(sources, module, &path, 0))
         .collect();
-    for found in CHOSEN.captures_iter(&source.text) {
-        if let Some(parent) = resolve(sources, module, &names(&found[1]), 0) {
-            used.extend(
-                sources
-                    .keys()
-                    .filter(|child| child.len() == parent.len() + 1 && child.starts_with(parent)),
-            );
+    // Few files have such a path, and the regex is much slower than this search.
+    if source.text.contains("::$") {
+        for found in CHOSEN.captures_iter(&source.text) {
+            if let Some(parent) = resolve(sources, module, &names(&found[1]), 0) {
+                used.extend(
+                    sources.keys().filter(|child| {
+                        child.len() == parent.len() + 1 && child.starts_with(parent)
+                    }),
+                );
+            }
         }
     }
     used.remove(module);

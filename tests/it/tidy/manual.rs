@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use regex::Regex;
 
@@ -47,10 +48,11 @@ fn anchors(page: &Path) -> BTreeSet<String> {
 
 /// Returns the file and the anchor of each link that stays within the repository.
 fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
-    let code_or_link = Regex::new(r"`[^`]*`|\]\(([^)#\s]*)(?:#([^)\s]*))?\)").expect("valid");
+    static CODE_OR_LINK: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"`[^`]*`|\]\(([^)#\s]*)(?:#([^)\s]*))?\)").expect("valid"));
     let mut links = Vec::new();
-    for line in prose(page) {
-        for found in code_or_link.captures_iter(&line) {
+    for line in prose(page).iter().filter(|line| line.contains("](")) {
+        for found in CODE_OR_LINK.captures_iter(line) {
             let Some(path) = found
                 .get(1)
                 .map(|path| path.as_str())
@@ -74,13 +76,17 @@ fn every_link_leads_to_a_file_and_a_heading() {
     let mut pages = files_below(&root().join("docs"), "md");
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
     let (mut checked, mut broken) = (0, Vec::new());
+    let mut anchors_by_file = BTreeMap::<PathBuf, BTreeSet<String>>::new();
     for page in pages {
         for (file, anchor) in links(&page) {
             checked += 1;
             if !file.is_file()
-                || anchor
-                    .as_ref()
-                    .is_some_and(|anchor| !anchors(&file).contains(anchor))
+                || anchor.as_ref().is_some_and(|anchor| {
+                    let known = anchors_by_file
+                        .entry(file.clone())
+                        .or_insert_with(|| anchors(&file));
+                    !known.contains(anchor)
+                })
             {
                 broken.push(format!(
                     "{}: {}#{}",
