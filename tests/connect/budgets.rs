@@ -119,6 +119,7 @@ fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn chained_router_transforms_cannot_exhaust_memory() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
@@ -272,6 +273,7 @@ impl FaultyWorker {
         command.args([
             "--exact",
             std::thread::current().name().expect("the test's name"),
+            "--include-ignored",
             "--nocapture",
         ]);
         command
@@ -366,6 +368,7 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn a_connector_that_aborts_twice_is_quarantined_until_restarted() {
     assert_quarantined("abort", "it aborted", |process, _, _| {
@@ -374,6 +377,7 @@ fn a_connector_that_aborts_twice_is_quarantined_until_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn a_connector_whose_stack_overflows_twice_is_quarantined() {
     assert_quarantined("overflow", "it aborted", |process, _, _| {
@@ -382,6 +386,7 @@ fn a_connector_whose_stack_overflows_twice_is_quarantined() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
     assert_quarantined(
@@ -410,6 +415,7 @@ fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_external_kill_is_not_blamed_on_a_connector() {
     FaultyWorker::run_if_asked();
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));

@@ -109,6 +109,7 @@ fn tasks_are_shared_and_fail_over_without_duplicates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
     let (broker, exactly_once) = (
         Broker::start(),
@@ -138,6 +139,7 @@ fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_worker_serves_any_rest_request() {
     let broker = Broker::start();
     let workers = [

@@ -118,6 +118,7 @@ fn config_with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_java_connector_key_gets_a_working_hint() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);

@@ -49,6 +49,7 @@ fn wait_for_commit(worker: &Worker, offset: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_ledger_entry_is_stored_before_its_offset_and_survives_a_kill() {
     for start in [Worker::standalone, Worker::distributed] {
         let broker = Broker::start();

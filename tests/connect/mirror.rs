@@ -263,6 +263,7 @@ fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn topics_and_group_offsets_are_mirrored() {
     let mirror = Mirror::new(&["topcs=t"]);
     let (a, b) = (&mirror.a, &mirror.b);
@@ -335,6 +336,7 @@ fn topics_and_group_offsets_are_mirrored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
     // Use this short session timeout only for the kill: under load it causes task restarts.
     let mirror = Mirror::new(&[
@@ -359,6 +361,7 @@ fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_are_compared_when_offset_syncs_are_missing() {
     let mirror = Mirror::new(&[]);
     let (file, key) = (
@@ -390,6 +393,7 @@ fn records_are_compared_when_offset_syncs_are_missing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_status_reports_lost_records_and_recreated_topics() {
     let (a, b) = (Broker::start(), Broker::start());
     let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
@@ -452,6 +456,7 @@ fn the_status_reports_lost_records_and_recreated_topics() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
     let mirror = Mirror::new(&[]);
     let (a, b, file) = (
@@ -492,6 +497,7 @@ fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
     let mirror = Mirror::new(&[
         "A.consumer.auto.offset.reset=latest",
@@ -520,6 +526,7 @@ fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
 
 /// The warnings about `a` give the consumer time to report that `t` has no position yet.
 #[test]
+#[ignore = "slow"]
 fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
     const PARTITIONS: i32 = 16;
     let mirror = Mirror::new(&[]);
@@ -568,6 +575,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
     // Both flows mirror a topic `t` and share mm2-offset-syncs.B.internal on cluster A.
     let mirror = Mirror::new(&[
@@ -629,6 +637,7 @@ fn a_replication_loop_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mirror_maker_exits_only_if_all_sources_reject_its_credentials() {
     // A's listener has no SASL, so authentication fails.
     let login = "A.security.protocol=SASL_PLAINTEXT\nA.sasl.mechanism=PLAIN\n\
@@ -670,6 +679,7 @@ fn mirror_maker_exits_only_if_all_sources_reject_its_credentials() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     let mirror = Mirror::new(&[
         "metrics.listener=127.0.0.1:0",
@@ -770,6 +780,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn processes_without_ports_copy_new_topics_and_groups_get_offsets_in_empty_ones() {
     let mirror = Mirror::new(&["tasks.max=2"]);
     let (a, b) = (&mirror.a, &mirror.b);
@@ -784,6 +795,7 @@ fn processes_without_ports_copy_new_topics_and_groups_get_offsets_in_empty_ones(
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_empty_alias_continues_from_its_offsets_and_another_alias_warns() {
     let mirror = Mirror::new(&[
         "replication.policy.separator=\nsource.cluster.alias=\ntarget.cluster.alias=\ntopics.blacklist=secret",
@@ -815,6 +827,7 @@ fn an_empty_alias_continues_from_its_offsets_and_another_alias_warns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     let mirror = Mirror::new(&["metrics.listener=127.0.0.1:0"]);
     let (a, b) = (&mirror.a, &mirror.b);

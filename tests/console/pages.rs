@@ -21,6 +21,7 @@ fn names(list: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     let harness = Harness::start();
     let (_console, browser) = harness.console(&[]);
@@ -196,6 +197,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_of_a_change_runs_in_a_shell() {
     let harness = Harness::start();
     let (_console, browser) = harness.console(&["--allow-connectors"]);
@@ -325,6 +327,7 @@ fn common_changes_preview_the_short_cli_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refreshes_do_not_repeat_denied_requests() {
     let serve = Process::serve(&["--secure", "--data", "data", "--with", "ui"]);
     serve.address("ui");

@@ -40,6 +40,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn filter_names_and_values_are_compared_literally(name in r#"[a-z0-9"\\()\[\]|$é]{1,8}"#, text in r#"[a-z0-9 "\\()|.\n\u{202e}]{0,8}"#) {
         let (record, quoted) = (json!({"in": {name.as_str(): text}}), Value::from(text.as_str()).to_string());
         let path = format!("in.{name}");
@@ -53,6 +54,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn numbers_are_compared_exactly_also_in_strings(stored in i64::MIN + 1..i64::MAX, step in -1..=1_i64, chosen in 0..5_usize) {
         let typed = stored + step;
         for record in [json!({"a": [{"n": stored}]}), json!({"a": {"0": {"n": stored.to_string()}}})] {

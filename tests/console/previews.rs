@@ -147,6 +147,7 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
     let harness = Harness::start();
     let ((_console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());

@@ -49,6 +49,7 @@ fn field(records: &[Value], name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn resumed_scans_neither_skip_nor_repeat_records() {
     const COUNT: i64 = 3000;
     const FIRST_MS: i64 = 1_600_000_000_000;

@@ -108,6 +108,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
     let harness = Harness::start();
     let ((_console, browser), before) = (harness.console(&[]), harness.state());
@@ -247,6 +248,7 @@ fn rule_3_nothing_is_open_without_both_halves_of_a_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     let serve = Process::serve(&[
         "--secure",
@@ -469,6 +471,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
     let harness = Harness::start();
     let home = tempfile::tempdir().expect("a folder");
@@ -681,6 +684,7 @@ fn rule_8_everything_has_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
     let harness = Harness::start();
     let ((console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());

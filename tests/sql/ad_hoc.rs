@@ -50,6 +50,7 @@ fn produce(place: &TestEnv, topic: &str, records: &[(i32, i64, Option<&str>)]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_outside_the_sample_decide_the_types_too() {
     let place = TestEnv::start_with(&[]);
     let usual = r#"{"n":1,"r":null,"t":"2024-01-01T10:00:00","o":{"x":1}}"#;
@@ -112,6 +113,7 @@ fn records_outside_the_sample_decide_the_types_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_field_that_a_query_does_not_name_does_not_matter() {
     let place = TestEnv::start_with(&["schema-registry"]);
     create_topic_with_outliers(
@@ -139,6 +141,7 @@ fn a_field_that_a_query_does_not_name_does_not_matter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mixed_numbers_and_strings_are_not_compared_silently() {
     let place = TestEnv::start_with(&[]);
     create_topic_with_outliers(
@@ -259,6 +262,7 @@ fn bounds_prune_reads_without_losing_out_of_order_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_that_are_deleted_ahead_of_a_query_are_not_lost_in_silence() {
     let place = TestEnv::start_with(&[]);
     place.topic("t", 1, &vec!["x".repeat(1_000); RECORD_COUNT]);

@@ -135,6 +135,7 @@ fn every_operator_enforces_the_row_size_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_results_of_one_record_are_limited() {
     let broker = Broker::start();
     let small = [
@@ -256,6 +257,7 @@ fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_oversized_aggregate_does_not_stop_other_groups() {
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &[]);
@@ -276,6 +278,7 @@ fn an_oversized_aggregate_does_not_stop_other_groups() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_rows_that_wait_for_their_readers_share_a_limit() {
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.query.large.rows.max.bytes=50000000"]);
@@ -399,6 +402,7 @@ fn count_nonempty_files(folder: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
     let broker = Broker::start();

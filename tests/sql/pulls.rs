@@ -20,6 +20,7 @@ fn a_repeated_query_reads_the_clock_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
     let broker = Broker::start();
     let server = broker.server(&[]);

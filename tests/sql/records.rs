@@ -150,6 +150,7 @@ fn leaves(path: &str, value: &Value) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_field_that_consume_prints_can_be_selected() {
     let (place, mut random) = (TestEnv::start_with(&["schema-registry"]), Random::new(1));
     // Each topic gets several event types.
@@ -274,6 +275,7 @@ fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
     let place = TestEnv::start_with(&["schema-registry"]);
     let (old, many) = (

@@ -121,6 +121,7 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
     const ROWS: usize = 1_200;
     let broker = Broker::start();

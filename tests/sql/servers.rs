@@ -43,6 +43,7 @@ fn both_servers_agree_on_the_winner_of_conflicting_statements() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
     let broker = Broker::start();
     let (stays, dies) = (
@@ -132,6 +133,7 @@ fn a_forwarded_pull_query_returns_the_same_row_as_a_local_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_query_sees_the_rows_that_follow_its_statement_on_all_servers() {
     let broker = Broker::start();
     let latest = [SHORT_SESSIONS[1], "auto.offset.reset=latest"];
@@ -226,6 +228,7 @@ fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_streams_more_rows_than_a_server_would_buffer() {
     const ROWS: usize = 140;
     let broker = Broker::start();

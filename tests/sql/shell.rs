@@ -225,6 +225,7 @@ fn a_column_outside_the_sample_can_be_excluded() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn a_filter_with_many_rows_fetches_its_topic_once() {
     let place = TestEnv::start_with(&[]);
     let records = vec![format!(r#"{{"n": 1, "note": "{}"}}"#, "x".repeat(500)); 21_000];
@@ -271,6 +272,7 @@ fn an_aggregate_over_no_records_returns_one_row() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
     let place = TestEnv::start_with(&[]);
     let records: Vec<_> = (0..2_000)

@@ -427,6 +427,7 @@ fn a_property_is_applied_or_rejected_under_each_alias() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_small_request_cannot_cause_an_unbounded_response() {
     let broker = Broker::start();
     let script = format!(

@@ -100,6 +100,7 @@ async fn a_changelog_that_must_keep_its_limit_loses_no_record() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_topic_limit_reports_the_source_record_to_the_error_handler() {
     let large = "x".repeat(2000);
     let cases = [

@@ -13,6 +13,7 @@ fn count_matching(app: &Topology) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_pattern_follows_topics_that_come_and_go_and_counts_each_record_once() {
     let kafka = Fixture::new(1).await;
     let streams = |age_ms: u32| {

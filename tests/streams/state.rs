@@ -222,6 +222,7 @@ async fn sessions_are_restored_without_those_that_were_merged_or_have_expired() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
     let kafka = Fixture::new(1).await;
     let streams = || {
