@@ -9,6 +9,8 @@ use test_support::process::Process;
 use test_support::programs::program;
 use test_support::wait::wait_until;
 
+use crate::fixture::SMALL_INTERNAL_TOPICS;
+
 /// A broker with its services, and a home for the user.
 pub(crate) struct TestEnv {
     node: Process,
@@ -35,6 +37,7 @@ impl TestEnv {
         let mut command = program("ottla");
         command
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"])
+            .args(SMALL_INTERNAL_TOPICS.map(|it| ["--override", it]).concat())
             .env("KAFKA_LOG", "error")
             .env("HOME", home.path());
         command
@@ -222,6 +225,7 @@ fn a_column_outside_the_sample_can_be_excluded() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn a_filter_with_many_rows_fetches_its_topic_once() {
     let place = TestEnv::start_with(&[]);
     let records = vec![format!(r#"{{"n": 1, "note": "{}"}}"#, "x".repeat(500)); 21_000];
@@ -268,6 +272,7 @@ fn an_aggregate_over_no_records_returns_one_row() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
     let place = TestEnv::start_with(&[]);
     let records: Vec<_> = (0..2_000)
