@@ -268,6 +268,15 @@ mod tests {
         let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let is_quoted = |text: &str| quoted.contains(text);
         let made_of_parts = composed_name_patterns(&code);
+        let access = Regex::new(r"(?-u)(config|config\(\)|current)\s*\.").expect("a pattern");
+        let fields: std::collections::HashSet<&str> = access
+            .find_iter(&code)
+            .filter_map(|found| {
+                code[found.end()..]
+                    .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                    .next()
+            })
+            .collect();
         let is_read = |name: &str| {
             let is_made = |parts: &Regex| {
                 parts.captures(name).is_some_and(|found| {
@@ -278,14 +287,9 @@ mod tests {
                         .all(|part| is_quoted(part.as_str()))
                 })
             };
-            let field = || {
-                Regex::new(&format!(
-                    r"(?-u)(config|config\(\)|current)\s*\.{}\b",
-                    name.replace('.', "_")
-                ))
-                .expect("a pattern")
-            };
-            is_quoted(name) || made_of_parts.iter().any(is_made) || field().is_match(&code)
+            is_quoted(name)
+                || made_of_parts.iter().any(is_made)
+                || fields.contains(name.replace('.', "_").as_str())
         };
         // Synonyms are read implicitly: a topic config's broker defaults and node.id's old name.
         let applied = topic()

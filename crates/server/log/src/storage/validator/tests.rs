@@ -446,9 +446,11 @@ fn a_decompression_bomb_is_rejected_as_too_large() {
         zigzag >>= 7;
     }
     records.push(zigzag as u8);
-    records.resize(records.len() + (body - 4 - 5) as usize, 0);
-    let bytes = forge_batch(Compression::Zstd, &records, 1);
-    drop(records);
+    // In a debug build, `resize` would write the zeros one by one.
+    let mut padded = vec![0_u8; records.len() + (body - 4 - 5) as usize];
+    padded[..records.len()].copy_from_slice(&records);
+    let bytes = forge_batch(Compression::Zstd, &padded, 1);
+    drop(padded);
     assert!(bytes.len() < 100_000);
     let error = validate(&bytes, &compacted_config()).err();
     assert!(
