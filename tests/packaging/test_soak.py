@@ -48,6 +48,7 @@ class Soak(Scratch):
         self.assertIn("1 passed, 0 failed, 1 unfinished", self.said)
         calls = self.soak(0, "fuzz", "models", act=self.interrupt_at(5))
         self.assertEqual([call.split()[0] for call in calls[:3]], ["cargo"] * 3)
+        self.assertEqual([call.split()[-2:] for call in calls[:3]], [["--", "--include-ignored"]] * 3)
         self.assertEqual(calls[3:], ["run e f", "run a b"])
 
     def test_the_deadline_ends_a_part_that_never_would_and_all_its_processes(self):

@@ -34,7 +34,7 @@ impl Seeds {
             assert!(
                 played.is_ok(),
                 "to reproduce the failure above: OTTLA_SEED={seed} OTTLA_HISTORIES=1 cargo test \
-                 --lib {test}"
+                 --lib {test} -- --include-ignored"
             );
         }
     }
@@ -80,7 +80,10 @@ mod tests {
         let text = failed.expect_err("seed 4 fails");
         let text = text.downcast_ref::<String>().expect("a text");
         assert!(
-            text.ends_with("OTTLA_SEED=4 OTTLA_HISTORIES=1 cargo test --lib some::histories"),
+            text.ends_with(
+                "OTTLA_SEED=4 OTTLA_HISTORIES=1 cargo test --lib some::histories -- \
+                 --include-ignored"
+            ),
             "{text}"
         );
     }
