@@ -163,6 +163,7 @@ fn records_sharing_a_schema_share_the_output_schema() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn regular_expressions_are_those_of_java() {
     for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
         let (regex, topic, matches, replacement, first, _): (

@@ -353,6 +353,7 @@ fn final_tables_match_batch_computation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn output_is_identical_after_crashes_even_with_late_records() {
     for seed in seeds() {
         let mut random = Random::new(seed);

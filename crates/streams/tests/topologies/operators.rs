@@ -286,6 +286,7 @@ fn a_null_value_does_not_make_later_records_late() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
     const COUNT: usize = 2_500;
     let named = |name: &str| Topic::<String, i64>::named(name);

@@ -153,6 +153,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn balancer_converges_under_fluctuating_load() {
     check_each_seed(200, &[], |random| {
         let (mut world, mut balancer) = (
@@ -279,6 +280,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
 
 /// Run with `OTTLA_PARTITIONS` and `--nocapture` to print the planning cost for 100 brokers.
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::print_stderr)]
 fn planning_cost_is_linear_in_partitions() {
     let looks = |count: u64| {

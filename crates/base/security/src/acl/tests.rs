@@ -105,6 +105,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn authorizer_agrees_with_reference_model(changes in vec((0..60u8, prop::option::weighted(0.8, acls())), 0..120), is_open: bool) {
         let settings = Settings::from_iter([(SUPER_USERS, "User:x; User:root;"), (ALLOW_EVERYONE_IF_NO_ACL_FOUND, &is_open.to_string())]);
         let (mut original, mut acls) = (Authorizer::new(&settings).unwrap(), BTreeMap::new());

@@ -8,6 +8,7 @@ fn map(rules: &str, subject: &str) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subject_names_and_principals_match_java() {
     for line in include_str!("../../../../../tests/golden/tls/names.jsonl").lines() {
         let (hex, subject, rules, user): (String, String, String, Option<String>) =

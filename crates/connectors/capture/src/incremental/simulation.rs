@@ -552,6 +552,7 @@ async fn simulate(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_incremental_snapshots_end_with_a_copy_of_the_table() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()

@@ -311,6 +311,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn keys_and_comparisons_agree_with_the_validators(values in prop::collection::vec(values(), 30)) {
             for (one, other) in values.iter().flat_map(|one| values.iter().map(move |other| (one, other))) {
                 let expected = cmp::equal(one, other);

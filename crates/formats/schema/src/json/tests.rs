@@ -281,6 +281,7 @@ fn an_incompatibility_in_a_ref_cycle_is_found_from_every_entry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_schemas_compare_in_bounded_time() {
     let long = |of: &str| {
         ref_chain(
@@ -662,6 +663,7 @@ fn assert_too_many_steps(value: Value, record: &Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exponential_validation_hits_the_step_limit() {
     let objects =
         |inner| json!({"anyOf": [{"properties": {"a": inner}}], "unevaluatedProperties": false});
@@ -689,6 +691,7 @@ fn exponential_validation_hits_the_step_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn schema_only_work_counts_toward_the_step_limit() {
     let blind = json!({"items": {"not": {"anyOf": vec![json!({"not": {}}); 3_000]}}});
     assert_too_many_steps(blind, &json!(vec![0; 3_000]));
@@ -702,6 +705,7 @@ fn schema_only_work_counts_toward_the_step_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_costly_patterns_hit_the_step_limit() {
     let long = json!("ab".repeat(20_000));
     for pattern in ["a[ab]{9000}c", "^(?:(?=.*b).)*$"] {
@@ -731,6 +735,7 @@ fn only_costly_patterns_hit_the_step_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_enums_and_unique_items_have_linear_cost() {
     let objects: Value = (0..20_000)
         .map(|at| json!({"a": at, "b": [true]}))

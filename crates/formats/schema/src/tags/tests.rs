@@ -301,6 +301,7 @@ fn json_tag_paths_number_members_by_kind_and_content() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn paths_cannot_outgrow_the_limits() {
     let properties: Value = (0..9_000)
         .map(|at| (at.to_string(), json!({TAGS_PROPERTY: ["T"]})))

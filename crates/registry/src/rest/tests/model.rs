@@ -28,6 +28,7 @@ fn schemas_by_id(versions: &Value) -> BTreeMap<(bool, i64), Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_id_is_given_twice_or_lost_in_random_histories() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

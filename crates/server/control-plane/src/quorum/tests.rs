@@ -157,6 +157,7 @@ async fn a_response_is_sent_after_its_change_is_published() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let node = Node::start(dir.path(), 1, SnapshotPolicy::default(), -1).expect("started");

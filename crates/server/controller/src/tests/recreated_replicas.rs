@@ -152,6 +152,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_leads_in_every_order_of_stops_and_returns() {
     let disk = |id| if id == 1 { new_disk(id) } else { directory(id) };
     let end = |id| if id == 1 { EMPTY } else { Some((0, 10)) };

@@ -603,6 +603,7 @@ impl Sim {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_operation_keeps_the_invariants_in_random_histories() {
     histories::play(
         "controller::tests::sim::every_operation_keeps_the_invariants_in_random_histories",

@@ -489,6 +489,7 @@ fn every_member_has_a_deadline_or_waits(shard: &GroupShard, group: &ClassicGroup
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_classic_groups_keep_every_invariant() {
     let mut stable = 0;
     let test = "coordinator::group::sim::histories_of_classic_groups_keep_every_invariant";

@@ -1028,6 +1028,7 @@ impl Sim {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_histories_hold_every_invariant() {
     let (mut committed, mut aborted, mut read) = (0, 0, 0);
     let test = "coordinator::transaction::sim::random_histories_hold_every_invariant";

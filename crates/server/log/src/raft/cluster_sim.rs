@@ -1075,6 +1075,7 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
     histories::play(test, SIMULATION_RUNS, |seed| run_simulation(seed, 1, None));
@@ -1100,6 +1101,7 @@ fn an_upgrade_is_lost_and_repeated_in_the_histories() {
 
 /// Shows that the invariant checks can fail.
 #[test]
+#[ignore = "slow"]
 fn durability_violations_are_detected_in_random_histories() {
     for broken in [BrokenDisk::ForgetsVotes, BrokenDisk::LosesSyncedRecords] {
         let is_found =

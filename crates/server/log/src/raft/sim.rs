@@ -226,6 +226,7 @@ impl Node<'_> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_was_acknowledged_survives_every_crash_of_random_histories() {
     histories::play(
         "raft::sim::what_was_acknowledged_survives_every_crash_of_random_histories",

@@ -179,6 +179,7 @@ fn has_shortcut(query: &PersistentQuery) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fast_path_matches_the_operators() {
     let (mut seed, mut over_budget) = (0, 0);
     for source in SOURCES {

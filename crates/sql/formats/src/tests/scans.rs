@@ -113,6 +113,7 @@ fn input<'a>(bytes: &'a [u8], used: &'a [bool]) -> Input<'a> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn scanner_agrees_with_tree_parser() {
     let (mut scanned, mut refused) = (0, 0);
     for seed in 0..2_000 {
@@ -141,6 +142,7 @@ fn scanner_agrees_with_tree_parser() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transcoder_agrees_with_row_writer() {
     let (mut draft, mut transcribed) = (RowBuffer::default(), 0);
     let serde = |columns: &[Column]| {

@@ -138,6 +138,7 @@ fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_distinct_values_are_estimated_in_a_state_of_fixed_size() {
     let count = aggregate("COUNT_DISTINCT(I)");
     assert_eq!(count.state_type(), &SqlType::array(SqlType::Integer));

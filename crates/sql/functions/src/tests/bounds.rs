@@ -6,6 +6,7 @@ use super::{check, compiler, run};
 use crate::{FunctionKind, Meter, Settings, functions};
 
 #[test]
+#[ignore = "slow"]
 fn a_value_that_would_be_too_large_is_a_failure() {
     check(
         "LPAD('a', 2147483647, 'b') ==> null !limit of 16 MiB

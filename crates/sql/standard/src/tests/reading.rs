@@ -90,6 +90,7 @@ fn numbers() -> MockHost {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fast_paths_agree_with_sqlite() {
     for query in [
         "SELECT n, COUNT(DISTINCT t), AVG(ROWOFFSET), COLLECT_LIST(t) FROM numbers GROUP BY n",

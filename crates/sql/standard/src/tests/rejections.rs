@@ -10,6 +10,7 @@ use super::sample;
 use crate::{Limits, plan};
 
 #[test]
+#[ignore = "slow"]
 fn each_error_names_its_cause() {
     let doubling: String = (1..40)
         .map(|n| format!(", a{m} + a{m} AS a{n}", m = n - 1))

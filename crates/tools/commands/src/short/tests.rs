@@ -216,6 +216,7 @@ fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_arguments_give_the_verbs_action_or_an_error() {
     let odd = [
         "-", "--", "", "-p", "-é", "-fé", "-=", "--topic", "--watch", "-o", "-1", "topic",

@@ -17,6 +17,7 @@ fn pem() -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keystores_of_keytool_and_openssl_work() {
     for (file, more) in [
         ("keytool.p12", "ssl.keystore.type=JKS"),

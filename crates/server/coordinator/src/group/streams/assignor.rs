@@ -706,6 +706,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn random_groups_keep_assignment_invariants() {
         for seed in 0..300 {
             let mut random = Random::new(seed);

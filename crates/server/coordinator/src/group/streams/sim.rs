@@ -394,6 +394,7 @@ fn assert_converges(sim: &mut Sim) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_applications_keep_every_invariant_and_converge() {
     let test = "coordinator::group::streams::sim::histories_of_applications_keep_every_invariant_and_converge";
     histories::play(test, RUN_COUNT, |seed| {

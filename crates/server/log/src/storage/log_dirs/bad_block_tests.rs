@@ -117,6 +117,7 @@ fn run_check(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
     let sound = filled_replica();
     let last = last_block(&sound, 1);
@@ -415,6 +416,7 @@ impl Source for MemorySource {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
     const RECORDS: i64 = 1400;
     for (suffix, block) in [

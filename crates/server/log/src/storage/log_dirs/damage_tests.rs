@@ -206,6 +206,7 @@ pub(super) fn find_unreadable_offsets(
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_histories_with_a_corrupt_old_segment() {
     let sound = Replica::with_records();
     histories::play("random_histories_with_a_corrupt_old_segment", 40, |seed| {

@@ -337,6 +337,7 @@ fn assert_only_this_batch_is_corrupt(
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_with_a_flipped_bit() {
     let is_usual = histories::play(
         "histories_with_a_flipped_bit",

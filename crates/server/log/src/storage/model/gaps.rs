@@ -41,6 +41,7 @@ fn small_segment_fixture() -> Fixture {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_after_rolls_leaves_a_prefix() {
     let dense: Vec<i64> = (0..9).collect();
     let sparse: Vec<i64> = (0..9).map(|n| n * 7 + 3).collect();

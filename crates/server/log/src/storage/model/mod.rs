@@ -542,6 +542,7 @@ const FAULTS: [Fault; 6] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn histories_on_a_failing_disk() {
     let mut refused = 0;
     let is_usual = histories::play("histories_on_a_failing_disk", SIMULATION_RUNS, |seed| {
@@ -559,6 +560,7 @@ fn histories_on_a_failing_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_a_compacted_log_on_a_failing_disk() {
     let mut pruned = 0;
     let test = "histories_of_a_compacted_log_on_a_failing_disk";

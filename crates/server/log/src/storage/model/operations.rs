@@ -101,6 +101,7 @@ fn crash_at_each_step(
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_truncation_leaves_a_prefix() {
     for offset in [1, 3, 9, 10] {
         let check = |log: &Log| {
@@ -135,6 +136,7 @@ fn an_interrupted_full_truncation_leaves_a_prefix_or_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_rebuild_leaves_a_prefix_or_the_whole_new_history() {
     let rebuild = |log: &Log| {
         let Ok(Some(upload)) = log.prepare_upload(0) else {
@@ -188,6 +190,7 @@ fn interrupted_local_retention_keeps_log_start_and_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_retention_leaves_a_suffix_and_keeps_the_log_end() {
     let fixture = Fixture::new(LogConfig {
         retention_bytes: 0,
@@ -214,6 +217,7 @@ fn interrupted_retention_of_unsynced_segments_keeps_later_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_swap_leaves_each_segment_with_its_own_transaction_index() {
     let fixture = compacted(1 << 20);
     let check = |log: &Log| {

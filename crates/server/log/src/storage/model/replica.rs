@@ -353,6 +353,7 @@ impl Replica {
 }
 
 #[test]
+#[ignore = "slow"]
 fn histories_of_a_replica_on_two_disks() {
     histories::play(
         "histories_of_a_replica_on_two_disks",

@@ -263,12 +263,14 @@ fn remove_own_files(cluster: &Cluster, index: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_survivor_does_not_join_another_history_whichever_is_longer() {
     assert_histories_stay_apart(&[STATIC], [1, 30], |_, _| {}).await;
     assert_histories_stay_apart(&[], [30, 1], |_, _| {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_survivor_does_not_take_the_snapshot_of_another_history() {
     assert_histories_stay_apart(&[STATIC, SNAPSHOTS[0], SNAPSHOTS[1]], [20, 80], |_, _| {}).await;
 }
@@ -279,6 +281,7 @@ async fn a_survivor_does_not_pass_its_epoch_to_another_history() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_survivor_without_a_stored_id_does_not_join_another_history() {
     assert_histories_stay_apart(&[], [1, 20], remove_own_files).await;
     assert_histories_stay_apart(

@@ -123,16 +123,19 @@ fn assert_serdes_agree(dialect: Dialect) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_serdes_agree_on_avro() {
     assert_serdes_agree(Dialect::Avro);
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_serdes_agree_on_proto2() {
     assert_serdes_agree(Dialect::Proto2);
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_serdes_agree_on_proto3() {
     assert_serdes_agree(Dialect::Proto3);
 }

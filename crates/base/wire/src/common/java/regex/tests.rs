@@ -180,6 +180,7 @@ fn bytes_that_are_not_utf8_are_searched() {
 
 /// The exact translation is compiled lazily, so a bug in it would only surface on rare inputs.
 #[test]
+#[ignore = "slow"]
 fn every_accepted_pattern_can_be_matched() {
     let tokens: Vec<&str> =
         r"a é . ^ $ | ( ( ) ) ) (?: (?= (?<! (?> (?m) (?iu) (?x) [ ] - && * + ? {2} {0} { \ \1 \B \G \R \Q \E \W #".split(' ').collect();

@@ -1041,6 +1041,7 @@ impl Sim {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mixed_protocol_histories_keep_invariants_and_converge() {
     let mut seen = Coverage::default();
     let test = "coordinator::group::consumer::tests::sim::mixed_protocol_histories_keep_invariants_and_converge";

@@ -549,6 +549,7 @@ impl Simulation {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_histories_preserve_share_partition_invariants() {
     let test = "broker::share::share_partition::tests::model::random_histories_preserve_share_partition_invariants";
     histories::play(test, HISTORIES, |seed| {

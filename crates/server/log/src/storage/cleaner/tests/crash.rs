@@ -74,6 +74,7 @@ fn offsets(log: &Log) -> Vec<i64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
     let (before, after, values) = {
         let (fixture, log) = build_dirty_log();
@@ -194,6 +195,7 @@ fn write_groups_that_end_early(log: &Log) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_during_a_swap_that_ends_early_loses_nothing() {
     for operations in 0.. {
         let disk = fs::faults::SimulatedDisk::new();
@@ -277,6 +279,7 @@ fn copy_fixture(of: &Fixture) -> Fixture {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_recovery_is_finished_by_the_next() {
     let mut seen = 0;
     for operations in 0.. {

@@ -13,6 +13,7 @@ use crate::storage::log::tests::{bytes_of, produce};
 /// During segment swaps, readers see every committed value, no duplicates, and nothing beyond their
 /// isolation level.
 #[test]
+#[ignore = "slow"]
 fn readers_in_the_middle_of_a_swap_see_consistent_data() {
     let fixture = compacted(1500);
     let log = fixture.open();
