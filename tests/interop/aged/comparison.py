@@ -3,7 +3,7 @@
 import itertools
 import random
 
-from .batches import CONTROL, MARKER_TIME, Batch
+from .batches import ABORT_KEY, CONTROL, MARKER_TIME, Batch
 from .history import History, Topic
 from .wire import EARLIEST, LATEST, MAX_TIMESTAMP, Fetched
 
@@ -65,7 +65,7 @@ def compare_fetches(
     for offset, isolation in itertools.product(offsets, ISOLATIONS):
         request = (topic.name, offset, sampler.choice(limits), isolation)
         fetched, expected = ours.connection.fetch(*request), fetch_past_empty_batches(theirs, *request)
-        expect_equal(f"the fetch {request}", without_later_aborts(fetched), without_later_aborts(expected))
+        expect_equal(f"the fetch {request}", with_effective_aborts(fetched), with_effective_aborts(expected))
 
     for history in (theirs, ours):
         try:
@@ -92,7 +92,21 @@ def fetch_past_empty_batches(theirs: History, topic: str, offset: int, max_bytes
     return fetched._replace(batches=kept)
 
 
-def without_later_aborts(fetched: Fetched) -> Fetched:
-    """Both brokers may list transactions that begin after the batches, and clients ignore those."""
-    last_offset = fetched.batches[-1].last_offset if fetched.batches else -1
-    return fetched._replace(aborted=[it for it in fetched.aborted if it[1] <= last_offset])
+def with_effective_aborts(fetched: Fetched) -> Fetched:
+    """Replaces the aborted transactions with the producers and offsets of the batches that a client drops.
+
+    The lists themselves may differ. Both brokers list some transactions that begin after the batches,
+    and an index that was rebuilt after a kill has the first offsets that compaction has left.
+    """
+    pending = sorted(fetched.aborted, key=lambda it: it[1])
+    aborting, dropped = set(), []
+    for batch in fetched.batches:
+        while pending and pending[0][1] <= batch.last_offset:
+            aborting.add(pending.pop(0)[0])
+
+        if batch.attributes & CONTROL:
+            if any(record.key == ABORT_KEY for record in batch.records):
+                aborting.discard(batch.producer_id)
+        elif batch.records and batch.producer_id in aborting:
+            dropped.append((batch.producer_id, batch.base_offset))
+    return fetched._replace(aborted=dropped)

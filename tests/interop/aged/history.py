@@ -172,14 +172,11 @@ class History:
     # The broker's own work
 
     def restart(self, with_signal: int) -> None:
-        starts = {it.name: self.offset(it, EARLIEST) for it in self.topics if "delete" in it.policy}
-        self.broker.stop(with_signal)
+        # After a kill, Apache Kafka can load a producer snapshot from before a compaction. A transaction
+        # whose marker was removed then stays open for ever, so only a clean stop gives the expected result.
+        self.broker.stop(signal.SIGTERM if isinstance(self.broker, Apache) else with_signal)
         self.start(self.broker.process.args)
 
-        # Apache Kafka checkpoints the log start offsets only once a minute.
-        if isinstance(self.broker, Apache):
-            for name, offset in starts.items():
-                self.connection.delete_records(name, offset)
         for topic in self.topics:
             self.wait_for_expiry(topic)
 
