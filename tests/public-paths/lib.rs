@@ -39,7 +39,6 @@ pub mod ottla {
 pub use ::ottla_broker;
 
 /// Checks that the released macro still expands to a valid program.
-#[expect(dead_code, reason = "it only has to compile")]
 mod program {
-    ::ottla::executable!(::ottla::tools::ottla(std::env::args_os().collect(), &[]));
+    ::ottla::executable!(::ottla::tools::ottla(std::env::args_os(), &[]));
 }
