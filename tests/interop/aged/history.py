@@ -20,6 +20,8 @@ DAY_MS = 24 * HOUR_MS
 SETTINGS = (
     "log.cleaner.backoff.ms=100",
     "log.cleaner.dedupe.buffer.size=2097152",
+    # Crash recovery starts at this checkpoint, and would otherwise depend on how long the rounds took.
+    "log.flush.offset.checkpoint.interval.ms=100",
     "log.initial.task.delay.ms=100",
     "log.retention.check.interval.ms=100",
     "producer.id.expiration.check.interval.ms=100",
