@@ -257,6 +257,22 @@ fn a_controller_is_healthy_without_the_others() {
     assert!(is_healthy && !container.is_healthy());
 }
 
+/// Returns the three containers of a static quorum, each with these variables.
+fn three_voters(variables: &str) -> [Container; 3] {
+    let containers = [1, 2, 3].map(Container::with_roles);
+    let voters: Vec<String> = containers
+        .iter()
+        .zip(1..)
+        .map(|(container, id)| format!("{id}@{}", container.controller))
+        .collect();
+
+    containers.map(|container| {
+        container
+            .set("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters.join(","))
+            .with(variables)
+    })
+}
+
 /// A launched container that is killed when it is dropped.
 struct Launched(std::process::Child);
 
@@ -269,18 +285,10 @@ impl Drop for Launched {
 #[test]
 #[ignore = "slow"]
 fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_restart() {
-    let containers = [1, 2, 3].map(Container::with_roles);
-    let voters: Vec<String> = containers
-        .iter()
-        .zip(1..)
-        .map(|(container, id)| format!("{id}@{}", container.controller))
-        .collect();
-    let containers = containers.map(|container| {
-        // Without the wait, the registration would time out before the notice.
-        container
-            .set("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters.join(","))
-            .with("KAFKA_LOG=warn KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS=1 KAFKA_BROKER_SESSION_TIMEOUT_MS=4000")
-    });
+    // Without the wait, the registration would time out before the notice.
+    let containers = three_voters(
+        "KAFKA_LOG=warn KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS=1 KAFKA_BROKER_SESSION_TIMEOUT_MS=4000",
+    );
     for _ in 0..2 {
         let launched = [&containers[0], &containers[1]].map(|container| {
             container.configure().expect("configured");
@@ -304,17 +312,8 @@ fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_re
 #[test]
 #[ignore = "slow"]
 fn an_empty_voter_names_the_silent_one_and_warns_when_it_votes_without_it() {
-    let containers = [1, 2, 3].map(Container::with_roles);
-    let voters: Vec<String> = containers
-        .iter()
-        .zip(1..)
-        .map(|(container, id)| format!("{id}@{}", container.controller))
-        .collect();
-    let containers = containers.map(|container| {
-        container
-            .set("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters.join(","))
-            .with("KAFKA_LOG=warn KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_TIMEOUT_MS=15000")
-    });
+    let containers =
+        three_voters("KAFKA_LOG=warn KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_TIMEOUT_MS=15000");
     drop(start_all(&containers));
 
     let [survivor, empty, _stopped] = &containers;
