@@ -93,6 +93,7 @@ impl User {
             "AWS_ENDPOINT_URL_STS",
             &format!("http://{}", self.sts.address),
         );
+        let call = call.variable("AWS_EC2_METADATA_DISABLED", "true");
         variables
             .iter()
             .fold(call, |call, (name, value)| call.variable(name, value))
@@ -222,6 +223,73 @@ async fn roles_are_assumed() {
     check("", &pod, "pod", &[" Action=AssumeRoleWithWebIdentity pod&RoleSessionName=ottla&WebIdentityToken=s3cret.jwt"]).await;
 }
 
+/// Starts a mock of the instance metadata service, and of a container's agent at `/agent`.
+fn metadata_service() -> MockHttpServer {
+    const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
+    let keys = |id: &str| {
+        let keys = serde_json::json!({
+            "AccessKeyId": id,
+            "SecretAccessKey": format!("s3cret/{id}"),
+            "Token": SESSION_TOKEN,
+            "Expiration": "2999-01-01T00:00:00Z",
+        });
+        (200, keys.to_string())
+    };
+
+    MockHttpServer::start(move |asked| {
+        let has_session = asked.header("x-aws-ec2-metadata-token") == "session";
+        match (asked.line.as_str(), asked.line.strip_prefix(ROLES)) {
+            ("PUT /latest/api/token", _) => (200, "session".to_owned()),
+            (_, Some("")) if has_session => (200, "kafka\n".to_owned()),
+            (_, Some("kafka")) if has_session => keys("ASIA-instance"),
+            ("GET /agent", _) if asked.header("authorization") == "s3cret" => keys("ASIA-pod"),
+            _ => (401, String::new()),
+        }
+    })
+}
+
+#[tokio::test]
+async fn the_role_of_the_instance_or_pod_comes_last() {
+    let user = User::new().await;
+    let service = metadata_service();
+    let url = format!("http://{}", service.address);
+    let agent = format!("{url}/agent");
+    let token = user.write("token", "s3cret\n");
+
+    let instance = [
+        ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str()),
+        ("AWS_EC2_METADATA_DISABLED", "false"),
+        ("AWS_SHARED_CREDENTIALS_FILE", "/nonexistent"),
+        ("AWS_REGION", "eu-west-1"),
+    ];
+    let pod = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", agent.as_str()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
+    ];
+
+    // The last column counts the requests to the service, whose credentials must be reused.
+    let cases: [(_, &[(&str, &str)], _, _); 5] = [
+        ("", &[], "ASIA-instance", 3),
+        ("", &pod, "ASIA-pod", 1),
+        ("", KEYS, "variable", 0),
+        ("awsRoleArn=\"role/msk\"", &pod, "ASIA-msk", 1),
+        ("awsProfileName=instance", &pod, "ASIA-r", 3),
+    ];
+    for (options, variables, who, requests) in cases {
+        for form in [IAM, OAUTH] {
+            run_ok(user.list(form, options, &[&instance, variables].concat())).await;
+
+            assert_eq!(user.msk.take(), [format!("{who} eu-west-1")]);
+            assert_eq!(service.take().len(), requests, "{who}");
+        }
+    }
+
+    // A pod that is refused must not log in as its node.
+    let refused = user.list(IAM, "", &[&instance, &pod[..1]].concat());
+    assert_fails(refused, "cannot get the role of this container").await;
+    assert_eq!(user.msk.take(), [""; 0]);
+}
+
 #[tokio::test]
 async fn a_failed_credential_source_never_falls_back_to_another_identity() {
     let user = User::new().await;
@@ -262,7 +330,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
         (
             "awsProfileName=instance",
             KEYS,
-            "the credential_source \"Ec2InstanceMetadata\" is not supported",
+            "cannot get the role of this instance: AWS_EC2_METADATA_DISABLED is true",
         ),
         ("awsProfileName=mfa", KEYS, "mfa_serial is not supported"),
         ("awsProfileName=circle", KEYS, "forms a cycle"),
@@ -322,7 +390,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
                 ("AWS_SHARED_CREDENTIALS_FILE", none),
                 ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x"),
             ],
-            "the container role of",
+            "cannot get the role of this container",
         ),
         (
             "",

@@ -1,6 +1,7 @@
 //! Internals for ottla's other crates. Not public API; may change in any release.
 
 pub use crate::aws::credentials::AwsCredentials;
+pub use crate::aws::host_role::HostRole;
 pub use crate::aws::profiles::parse_aws_profiles;
 pub use crate::aws::provider::ServerCredentials;
 pub use crate::aws::region::region_of_host;
@@ -35,6 +36,7 @@ pub use crate::x509::missing_crls::CrlIssuers;
 pub mod http_client {
     pub use crate::http::client::{HttpClient, Limits, ResponseFuture};
     pub use crate::http::connector::ProxyMode;
+    pub use crate::http::credentials::{METADATA_SERVICE, request_credentials, send_without_proxy};
     pub use crate::http::error::{HttpError, HttpErrorKind};
     pub use crate::http::proxy::{Proxy, Socks};
 

@@ -1,16 +1,13 @@
 //! AWS credential sources. Only the first configured one is used, so a failure never falls back to
 //! another identity.
 
-use std::net::IpAddr;
-
-use hyper::{Request, Uri};
 use ottla_security::internal::{
-    AwsCredentials, AwsRole, AwsSource, Lease, RenewingCache, ServerCredentials, variable,
+    AwsCredentials, AwsRole, AwsSource, HostRole, Lease, RenewingCache, ServerCredentials, variable,
 };
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
-use super::tokens::{METADATA_SERVICE, json, lease, read_file, send_without_proxy};
+use super::tokens::{lease, read_file};
 use crate::error::{Result, denied, excerpt};
 use crate::settings::{ROLE_HINT, Settings};
 
@@ -21,11 +18,6 @@ const KEYS: [&str; 3] = [
 ];
 const CLASS: &str = "aws.credentials.provider.class";
 const FILE: &str = "aws.credentials.file";
-const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
-const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-const METADATA_ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-/// The credential endpoints of ECS and EKS Pod Identity.
-const CONTAINER_AGENT_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
 pub struct AwsLogin {
     source: Source,
@@ -39,9 +31,7 @@ enum Source {
     Keys(AwsCredentials),
     File(String),
     Process(Box<ServerCredentials>),
-    Container,
-    /// The instance role, with an optional custom metadata service URL.
-    Instance(Option<String>),
+    Host(HostRole),
 }
 
 impl AwsLogin {
@@ -55,27 +45,20 @@ impl AwsLogin {
 
     /// Uses the role of the container if it has one, or else that of the instance.
     pub fn from_host_role() -> AwsLogin {
-        if variable(RELATIVE_URI).or(variable(FULL_URI)).is_some() {
-            AwsLogin::from_container_role()
-        } else {
-            AwsLogin::from_instance_role()
-        }
+        AwsLogin::from_source(Source::Host(HostRole::nearest()))
     }
 
     pub fn from_container_role() -> AwsLogin {
-        AwsLogin::from_source(Source::Container)
+        AwsLogin::from_source(Source::Host(HostRole::Container))
     }
 
     pub fn from_instance_role() -> AwsLogin {
-        AwsLogin::from_source(Source::Instance(None))
+        AwsLogin::from_source(Source::Host(HostRole::Instance(None)))
     }
 
     /// Uses the default chain. If that is empty, uses a role whose endpoint the environment names.
     pub fn from_environment() -> AwsLogin {
-        if [RELATIVE_URI, FULL_URI, METADATA_ENDPOINT]
-            .into_iter()
-            .any(|name| variable(name).is_some())
-            && ServerCredentials::has_default_source() == Ok(false)
+        if HostRole::has_endpoint_variable() && ServerCredentials::has_default_source() == Ok(false)
         {
             return AwsLogin::from_host_role();
         }
@@ -129,9 +112,7 @@ impl AwsLogin {
             None if variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() => {
                 "WebIdentityTokenFileCredentialsProvider"
             }
-            None if variable(RELATIVE_URI).or(variable(FULL_URI)).is_some() => {
-                "ContainerCredentialsProvider"
-            }
+            None if HostRole::nearest() == HostRole::Container => "ContainerCredentialsProvider",
             None => "InstanceProfileCredentialsProvider",
         };
         let among = |places: &'static [AwsSource], what: &str| {
@@ -164,10 +145,10 @@ impl AwsLogin {
                 &[AwsSource::WebIdentity],
                 "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN",
             ),
-            "ContainerCredentialsProvider" => Source::Container,
-            "InstanceProfileCredentialsProvider" => {
-                Source::Instance(settings.endpoint("credentials.endpoint")?)
-            }
+            "ContainerCredentialsProvider" => Source::Host(HostRole::Container),
+            "InstanceProfileCredentialsProvider" => Source::Host(HostRole::Instance(
+                settings.endpoint("credentials.endpoint")?,
+            )),
             "AnonymousCredentialsProvider" => Source::Anonymous,
             other => {
                 return Err(settings.wrong(
@@ -191,20 +172,12 @@ impl AwsLogin {
     }
 
     async fn fetch(&self, now_ms: i64) -> Result<Lease<Option<AwsCredentials>>, String> {
-        let no_role = |owner: &str, problem: String| {
-            format!("cannot get the role of this {owner}: {problem}; check that it has one")
-        };
         let mut keys = match &self.source {
             Source::Anonymous => return Ok(lease(None, None, now_ms)),
             Source::Keys(keys) => keys.clone(),
             Source::File(path) => read_credentials_file(path)?,
             Source::Process(credentials) => credentials.get(now_ms).await?,
-            Source::Container => fetch_container_credentials()
-                .await
-                .map_err(|problem| no_role("container", problem))?,
-            Source::Instance(service) => fetch_instance_credentials(service.clone())
-                .await
-                .map_err(|problem| no_role("instance", problem))?,
+            Source::Host(role) => role.credentials().await?,
         };
         if let Some(role) = &self.role {
             keys = ServerCredentials::from_role(role.clone(), keys)
@@ -228,88 +201,4 @@ fn read_credentials_file(path: &str) -> Result<AwsCredentials, String> {
         .ok()
         .flatten()
         .ok_or_else(|| format!("{path} must set {} and {}", KEYS[0], KEYS[1]))
-}
-
-async fn fetch_container_credentials() -> Result<AwsCredentials, String> {
-    let url = variable(RELATIVE_URI)
-        .map(|path| format!("http://{}{path}", CONTAINER_AGENT_HOSTS[0]))
-        .or(variable(FULL_URI));
-    let url = url.ok_or_else(|| format!("neither {RELATIVE_URI} nor {FULL_URI} is set"))?;
-    if !is_agent(&url) {
-        return Err(format!(
-            "{FULL_URI} must use https, loopback or the address of the container's agent"
-        ));
-    }
-    let of_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
-        .map(|path| read_file(&path))
-        .transpose()?;
-    let mut request = Request::get(url);
-    if let Some(token) = of_file.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
-        request = request.header("authorization", token);
-    }
-    parse_credentials(&send_without_proxy(request).await?)
-}
-
-/// Checks that a credential endpoint would not send secrets over a network unencrypted.
-fn is_agent(url: &str) -> bool {
-    let Ok(url) = url.parse::<Uri>() else {
-        return false;
-    };
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    url.scheme_str() == Some("https")
-        || host == "localhost"
-        || CONTAINER_AGENT_HOSTS.contains(&host)
-        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-/// Fetches the instance role's credentials. Only IMDSv2 is supported.
-async fn fetch_instance_credentials(named: Option<String>) -> Result<AwsCredentials, String> {
-    if named.is_none()
-        && variable("AWS_EC2_METADATA_DISABLED")
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    {
-        return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());
-    }
-    let service = named
-        .or(variable(METADATA_ENDPOINT))
-        .unwrap_or_else(|| METADATA_SERVICE.to_owned());
-    let service = service.trim_end_matches('/');
-    let session = Request::put(format!("{service}/latest/api/token"))
-        .header("x-aws-ec2-metadata-token-ttl-seconds", "60");
-    let token = send_without_proxy(session.header("content-length", "0")).await?;
-    let request = |role: &str| {
-        Request::get(format!(
-            "{service}/latest/meta-data/iam/security-credentials/{role}"
-        ))
-        .header("x-aws-ec2-metadata-token", token.trim())
-    };
-    let role = send_without_proxy(request("")).await?;
-    parse_credentials(&send_without_proxy(request(role.trim())).await?)
-}
-
-fn parse_credentials(text: &str) -> Result<AwsCredentials, String> {
-    let response = json(text);
-    let field = |name: &str| {
-        response[if name == "SessionToken" {
-            "Token"
-        } else {
-            name
-        }]
-        .as_str()
-        .map(str::to_owned)
-    };
-    AwsCredentials::from_fields(&field).map_err(|problem| format!("the response has {problem}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plain_http_is_allowed_only_for_container_agents() {
-        assert!(is_agent("http://[::1]:80/keys") && is_agent("https://agent.invalid/keys"));
-        assert!(
-            !is_agent("http://agent.invalid/keys") && !is_agent("http://localhost@agent.invalid/")
-        );
-    }
 }

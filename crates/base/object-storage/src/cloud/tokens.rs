@@ -1,34 +1,23 @@
 //! Fetches credentials from an instance metadata service or a token issuer.
 
 use std::path::Path;
-use std::time::Duration;
 
-use bytes::Bytes;
 use hyper::Request;
-use hyper::http::request::Builder;
-use ottla_security::internal::http_client::{HttpClient, Limits, ProxyMode};
+pub(super) use ottla_security::internal::http_client::{METADATA_SERVICE, send_without_proxy};
+use ottla_security::internal::http_client::{ProxyMode, request_credentials};
 use ottla_security::internal::{Lease, read_text};
 use serde_json::Value;
 use url::form_urlencoded::Serializer;
 
-use crate::error::excerpt;
-
-/// The metadata service of all three clouds.
-pub(super) const METADATA_SERVICE: &str = "http://169.254.169.254";
 /// The reload interval for credentials without an expiry, whose files may be rewritten.
 const RELOAD_INTERVAL_MS: i64 = 1000;
-
-/// Sends a request without a proxy, which would see the credentials or obtain its own.
-pub(super) async fn send_without_proxy(request: Builder) -> Result<String, String> {
-    send_request(ProxyMode::Direct, request, String::new()).await
-}
 
 pub(super) async fn post_form(
     way: &ProxyMode,
     url: &str,
     fields: &[(&str, &str)],
 ) -> Result<String, String> {
-    send_request(
+    request_credentials(
         way.clone(),
         Request::post(url).header("content-type", "application/x-www-form-urlencoded"),
         encode_form(fields),
@@ -38,38 +27,6 @@ pub(super) async fn post_form(
 
 pub(super) fn encode_form(fields: &[(&str, &str)]) -> String {
     Serializer::new(String::new()).extend_pairs(fields).finish()
-}
-
-async fn send_request(way: ProxyMode, request: Builder, body: String) -> Result<String, String> {
-    let request = request
-        .body(Bytes::from(body))
-        .map_err(|_| "invalid address or token for the credentials service")?;
-    let place = format!(
-        "{}{}",
-        request.uri().host().unwrap_or_default(),
-        request
-            .uri()
-            .port()
-            .map(|port| format!(":{port}"))
-            .unwrap_or_default()
-    );
-    let limits = Limits {
-        connect_timeout: Duration::from_secs(5),
-        response_timeout: Duration::from_secs(10),
-        response_bytes: 1 << 20,
-    };
-    let sending = HttpClient::with_proxy_mode(way, None, limits).send(request);
-    let response = sending.await.map_err(|error| format!("{place}: {error}"))?;
-    let text = String::from_utf8_lossy(response.body()).into_owned();
-    if response.status().is_success() {
-        return Ok(text);
-    }
-    // Report only the error code, because the rest of the body may echo the request.
-    let code = json(&text)["error"]
-        .as_str()
-        .map(|code| format!(": {}", excerpt(code)))
-        .unwrap_or_default();
-    Err(format!("{place} answered {}{code}", response.status()))
 }
 
 /// Returns null for anything that is not JSON.

@@ -1,8 +1,10 @@
 //! AWS credentials, regions and request signing, independent of Kafka.
 //!
-//! Invariant: this module never contacts an instance or container metadata endpoint.
+//! Invariant: a metadata endpoint is contacted only if a setting asks for the role of the instance
+//! or container, or for an MSK login when no other credentials are configured.
 
 pub(crate) mod credentials;
+pub(crate) mod host_role;
 pub(crate) mod profiles;
 pub(crate) mod provider;
 pub(crate) mod region;

@@ -5,12 +5,16 @@
 use std::time::Duration;
 
 use super::credentials::AwsCredentials;
+use super::host_role::HostRole;
 use super::profiles::Profiles;
 use super::source::{AwsSource, BaseSource, DEFAULT_CHAIN, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
 use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::text_file;
+
+const NO_CREDENTIALS: &str =
+    "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
 
 /// Which AWS credentials to use.
 pub(crate) enum Identity {
@@ -33,6 +37,8 @@ pub(crate) struct Provider {
     logs_caller: bool,
     /// Runs a `credential_process`. If `None`, that setting is rejected.
     runner: Option<Runner>,
+    /// Whether the default chain ends with the role of the container or instance.
+    falls_back_to_host: bool,
     held: RenewingCache<AwsCredentials>,
 }
 
@@ -50,6 +56,7 @@ impl ServerCredentials {
         };
         ServerCredentials(Provider {
             runner: None,
+            falls_back_to_host: false,
             ..Provider::new(Identity::DefaultChain, sts, false, Duration::ZERO)
         })
     }
@@ -105,6 +112,7 @@ impl Provider {
             sts,
             logs_caller,
             runner: Some(Runner::new(process_limit)),
+            falls_back_to_host: true,
             held: RenewingCache::new("key for AWS"),
         }
     }
@@ -154,6 +162,12 @@ impl Provider {
                 .run(words, now_ms)
                 .await
                 .map_err(|problem| format!("credential_process: {problem}"))?,
+            BaseSource::Host(role) => role.credentials().await?,
+            BaseSource::Fallback if self.falls_back_to_host => HostRole::nearest()
+                .credentials()
+                .await
+                .map_err(|problem| format!("{NO_CREDENTIALS}; {problem}"))?,
+            BaseSource::Fallback => return Err(NO_CREDENTIALS.to_owned()),
             BaseSource::WebIdentity { role, token_file } => {
                 sts()?
                     .assume_role_with_web_identity(role, text_file::read(token_file)?.trim())

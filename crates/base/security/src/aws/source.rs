@@ -1,5 +1,5 @@
 //! Selects the credential source in the order of aws-msk-iam-auth: environment variables, Java
-//! system properties, a web identity, and the profile.
+//! system properties, a web identity, the profile, and the role of the container or instance.
 //!
 //! Invariant: only the first configured source is used. If it fails or is unsupported, that is an
 //! error. The Java SDK would fall back to another identity.
@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 
 use super::credentials::AwsCredentials;
+use super::host_role::HostRole;
 use super::profiles::{self, AwsProfile, Profiles};
 use crate::command::words::split_command;
 use crate::environment::variable;
@@ -34,7 +35,13 @@ pub(crate) struct Source {
 pub(crate) enum BaseSource {
     Keys(AwsCredentials),
     Process(Vec<String>),
-    WebIdentity { role: Role, token_file: PathBuf },
+    Host(HostRole),
+    /// The role of the container or instance, because nothing else is configured.
+    Fallback,
+    WebIdentity {
+        role: Role,
+        token_file: PathBuf,
+    },
 }
 
 /// An IAM role to assume.
@@ -127,29 +134,8 @@ impl Source {
     }
 
     pub(crate) fn from_default_chain(profiles: &Profiles) -> Result<Source, String> {
-        if let Some(source) = Source::first_configured(&DEFAULT_CHAIN, profiles)? {
-            return Ok(source);
-        }
-        let of_container = [
-            "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        ];
-        Err(
-            match of_container
-                .into_iter()
-                .find(|name| variable(name).is_some())
-            {
-                Some(name) => format!(
-                    "the container role of {name} is not supported: use a profile with \
-                     {EXPORT_COMMAND_HINT}"
-                ),
-                None => format!(
-                    "there are no AWS credentials: set AWS_ACCESS_KEY_ID and \
-                     AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; an instance role needs a profile with \
-                     {EXPORT_COMMAND_HINT}"
-                ),
-            },
-        )
+        let source = Source::first_configured(&DEFAULT_CHAIN, profiles)?;
+        Ok(source.unwrap_or(BaseSource::Fallback.into()))
     }
 
     pub(crate) fn from_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
@@ -254,6 +240,12 @@ fn read_chain_step(
         }
         (None, Some(source)) if source.eq_ignore_ascii_case("Environment") => keys_from_env()?
             .ok_or("credential_source is Environment, but AWS_ACCESS_KEY_ID is not set")?,
+        (None, Some(source)) if source.eq_ignore_ascii_case("Ec2InstanceMetadata") => {
+            return Ok(ChainStep::End(BaseSource::Host(HostRole::Instance(None))));
+        }
+        (None, Some(source)) if source.eq_ignore_ascii_case("EcsContainer") => {
+            return Ok(ChainStep::End(BaseSource::Host(HostRole::Container)));
+        }
         (None, Some(source)) => {
             return Err(unsupported(&format!(
                 "the credential_source {}",

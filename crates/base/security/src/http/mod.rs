@@ -5,6 +5,7 @@
 
 pub(crate) mod client;
 pub(crate) mod connector;
+pub(crate) mod credentials;
 mod endpoint;
 pub(crate) mod error;
 mod progress;
