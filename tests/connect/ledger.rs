@@ -128,7 +128,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
             String::from_utf8(run_subcommand(&worker.url, &["status"]).stderr).expect("text");
         assert!(
             notice.contains(
-                "'a' has changed or missed data in in.credit; see ottla connect ledger a"
+                "'a' has changed or missed data in in.credit; see 'ottla connect ledger a --url "
             ),
             "{notice}"
         );

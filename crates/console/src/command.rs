@@ -220,7 +220,12 @@ fn args_per_cluster(
         )));
     }
     let of_one = [
-        &["bootstrap-server", "command-config", "connect-to"][..],
+        &[
+            "bootstrap-server",
+            "command-config",
+            "command-property",
+            "connect-to",
+        ][..],
         &schema_registry::FLAGS,
         &CONNECT_FLAGS,
         &SQL_FLAGS,
@@ -333,9 +338,9 @@ fn read_settings(
             .collect::<anyhow::Result<_>>()?,
         call_timeout: session.wait_limit().unwrap_or(CALL_TIMEOUT),
         profile: Some(name).filter(|name| !name.is_empty()),
-        given_flags: ottla_tools::internal::repeat_flags(
+        given_flags: ottla_cli::suggestion::repeat(
             options,
-            &["command-config", "connect-to"],
+            &["command-config", args::CLIENT_PROPERTY, "connect-to"],
         ),
         service_guard: Some(service_guard(session, words)),
         asks_first: entry.ask_first,

@@ -407,10 +407,11 @@ async fn an_authorization_error_includes_a_hint() {
             broker.address
         );
         let transcript = call(&line).transcript().await;
-        assert!(
-            transcript.contains("with 'kafka-acls --explain --principal User:NAME --topic NAME'\n"),
-            "{transcript}"
+        let advice = format!(
+            "with 'kafka-acls --explain --principal User:NAME --topic NAME --bootstrap-server {}'\n",
+            broker.address
         );
+        assert!(transcript.contains(&advice), "{transcript}");
     }
     let as_kafka = call(&format!(
         "kafka-metadata-quorum --bootstrap-server {} describe --status",

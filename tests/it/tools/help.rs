@@ -264,9 +264,8 @@ async fn short_flags_from_other_tools_work_or_get_a_hint() {
     );
     for (line, hint) in [
         (
-            "ottla topics list -X a=b",
-            "unknown option -X; put client properties in a file and pass it with --command-config \
-             FILE\n",
+            "ottla topics list -F kcat.conf",
+            "unknown option -F; use --command-config FILE for client properties\n",
         ),
         ("ottla consume t -r", "unknown option -r; use --raw-output"),
         (

@@ -107,6 +107,12 @@ impl Client {
                 Usage::new("--ca and --tls-config need a URL that begins with https://").into(),
             );
         }
+
+        let address = profile::service_flag(session, of_profile.is_some(), "url", &url);
+        let credentials = ["user", "password-file", "ca", "tls-config"];
+        session.suggestions.lock().connect =
+            address + &ottla_cli::suggestion::repeat(options, &credentials);
+
         let login = match (options.value("user")?, options.value("password-file")?) {
             (None, None) => of_profile
                 .map(|service| service.login())

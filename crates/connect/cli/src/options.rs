@@ -19,7 +19,12 @@ const ACTIONS: [Action; 16] = [
         name: "status",
         about: "Show the state of connectors and tasks",
         operands: "[CONNECTOR...]",
-        flags: &["bootstrap-server", "command-config", "connect-to"],
+        flags: &[
+            "bootstrap-server",
+            "command-config",
+            args::CLIENT_PROPERTY,
+            "connect-to",
+        ],
     },
     Action {
         name: "show",
@@ -103,7 +108,13 @@ const ACTIONS: [Action; 16] = [
         name: "dead-letters",
         about: "Show a sink's dead letters",
         operands: "CONNECTOR",
-        flags: &["bootstrap-server", "command-config", "connect-to", "all"],
+        flags: &[
+            "bootstrap-server",
+            "command-config",
+            args::CLIENT_PROPERTY,
+            "connect-to",
+            "all",
+        ],
     },
     Action {
         name: "resend",
@@ -112,6 +123,7 @@ const ACTIONS: [Action; 16] = [
         flags: &[
             "bootstrap-server",
             "command-config",
+            args::CLIENT_PROPERTY,
             "connect-to",
             "dry-run",
             "to-topic",
@@ -132,9 +144,10 @@ const CLIENT_FLAGS: [&str; 10] = [
     "yes",
     "quiet",
 ];
-const WORKER_FLAGS: [&str; 9] = [
+const WORKER_FLAGS: [&str; 10] = [
     "bootstrap-server",
     "command-config",
+    args::CLIENT_PROPERTY,
     "listeners",
     "port",
     "mode",
@@ -322,8 +335,10 @@ fn reject_other_flags(options: &Options, what: &str, own: &[&str]) -> Result<(),
         .chain(&CLIENT_FLAGS)
         .chain(&WORKER_FLAGS);
     match all.find(|flag| !own.contains(flag) && options.has(flag)) {
-        Some(&"wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),
-        Some(flag) => Err(Usage(format!("{what} does not take --{flag}"))),
+        Some(flag) => Err(Usage(format!(
+            "{what} does not take --{}",
+            options.long_name(flag)
+        ))),
         None => Ok(()),
     }
 }

@@ -182,7 +182,7 @@ fn report(
     }
     if !session.quiet() && requests.iter().any(|it| it["state"] != "DONE") {
         session.warn(format_args!(
-            "to follow it: ottla connect status {}",
+            "to follow it: 'ottla connect status {}'",
             escape::shell_word(name)
         ));
     }

@@ -250,7 +250,7 @@ fn show_ledgers(
         );
         let (places, word) = (join_names(&places, "and"), escape::shell_word(name));
         session.warn(format_args!(
-            "'{name}' has changed or missed data in {places}; see ottla connect ledger {word}"
+            "'{name}' has changed or missed data in {places}; see 'ottla connect ledger {word}'"
         ));
     }
     for (name, snapshot) in

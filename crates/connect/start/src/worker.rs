@@ -166,6 +166,9 @@ fn properties(
         client.retain(|key, _| !(key.starts_with("ottla.") && key.ends_with(".url")));
         all.extend(defaults::apply_to_all_clients(&client));
     }
+    all.extend(defaults::apply_to_all_clients(
+        &options.client_properties()?,
+    ));
     options.conflict("port", &["listeners"])?;
     // Overriding the port must not disable TLS that the properties file enables.
     let scheme = if all

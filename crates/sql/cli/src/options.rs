@@ -19,6 +19,7 @@ pub(crate) const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"]
 pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
+    args::CLIENT_PROPERTY,
     "connect-to",
     "profile",
     "max-memory",
@@ -30,6 +31,7 @@ pub(crate) const DIRECT_FLAGS: &[&str] = &[
 const SERVER_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
+    args::CLIENT_PROPERTY,
     "schema-registry",
     "listeners",
     "port",
@@ -152,8 +154,10 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
         .into_iter()
         .find(|flag| !own.contains(flag) && options.has(flag))
     {
-        Some("wait-limit") => Err(Usage(format!("{what} does not take --timeout"))),
-        Some(flag) => Err(Usage(format!("{what} does not take --{flag}"))),
+        Some(flag) => Err(Usage(format!(
+            "{what} does not take --{}",
+            options.long_name(flag)
+        ))),
         None if !matches!(action, Action::Shell { .. })
             && options.has("output")
             && options.last("output") == Some("csv") =>

@@ -56,6 +56,7 @@ fn properties(
     if let Some(path) = options.value("command-config")? {
         overlay(&mut all, properties_file(session, path)?)?;
     }
+    overlay(&mut all, options.client_properties()?)?;
     options.conflict("port", &["listeners"])?;
     if let Some(port) = options.parsed::<u16>("port")? {
         all.insert(

@@ -40,7 +40,7 @@ use super::secret_text::is_secret;
 use rewrite::{RewrittenArgs, rewrite};
 
 pub use commands::{Commands, ToolCommand};
-pub use connection::called_through_ottla;
+pub use connection::{CLIENT_PROPERTY, called_through_ottla};
 pub use misplaced::suggest_option;
 pub use rewrite::resolve_flag;
 
@@ -108,6 +108,9 @@ pub fn with_general_args(mut command: Command) -> Command {
     let connects_to_brokers = has_any(&command, &["bootstrap-server", "broker-list"]);
     if connects_to_brokers {
         command = command.arg(connection::connect_to());
+    }
+    if connects_to_brokers && !has_any(&command, &["command-property"]) {
+        command = command.arg(connection::client_property());
     }
 
     // Every tool that connects to a broker or registry also accepts `--profile`.
@@ -417,7 +420,8 @@ impl Options {
         }
     }
 
-    pub(crate) fn long_name<'a>(&'a self, id: &'a str) -> &'a str {
+    /// Returns the name that users type for the flag `id`.
+    pub fn long_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.longs.get(id).map_or(id, String::as_str)
     }
 
@@ -503,7 +507,8 @@ impl Options {
     pub fn conflict(&self, used: &str, others: &[&str]) -> Result<(), Usage> {
         let other = others
             .iter()
-            .find(|other| self.has(used) && self.has(other));
+            .find(|other| self.has(used) && self.has(other))
+            .map(|other| self.long_name(other));
         let used = self.long_name(used);
         match other {
             Some(other) => Err(self.mistake(
@@ -534,6 +539,7 @@ impl Options {
     /// Returns an error if `name` was given without any of `with`.
     pub fn require_used_with(&self, name: &str, with: &[&str]) -> Result<(), Usage> {
         if self.has(name) && !with.iter().any(|other| self.has(other)) {
+            let name = self.long_name(name);
             let with = join_names(with.iter().map(|other| format!("--{other}")), "or");
             return Err(self.mistake(
                 format!(

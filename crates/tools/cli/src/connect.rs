@@ -80,6 +80,7 @@ pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Resu
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
     };
+    given.extend(options.client_properties()?);
     if let Some(servers) = options.value("bootstrap-server")? {
         given.insert(SERVERS.to_owned(), servers.to_owned());
     }
@@ -127,7 +128,17 @@ pub fn client_builder(
     if let Some(servers) = options.value("bootstrap-server")? {
         builder = builder.flag("bootstrap.servers", servers);
     }
-    Ok(builder)
+    Ok(with_properties(builder, &options.client_properties()?))
+}
+
+/// Adds the properties of `-X`, which take precedence over those of a file.
+pub fn with_properties(
+    builder: ClientConfigBuilder,
+    properties: &BTreeMap<String, String>,
+) -> ClientConfigBuilder {
+    properties.iter().fold(builder, |builder, (key, value)| {
+        builder.property(key, value)
+    })
 }
 
 /// Returns whether bootstrap servers are configured by any source.
@@ -153,6 +164,7 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
         .flatten()
         .flatten()
         .flat_map(read_properties)
+        .chain(options.client_properties())
         .flat_map(BTreeMap::into_keys);
 
     // Treat an invalid profile as having an address, so that its own error is reported later.
@@ -259,16 +271,25 @@ pub fn admin_builder(
     let servers = options.value("bootstrap-server")?;
     let controllers = options.value_if_defined("bootstrap-controller")?;
 
-    // A flag overrides both `bootstrap.servers` and `bootstrap.controllers`, which are exclusive.
-    if servers.is_some() || controllers.is_some() {
-        properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
+    let mut typed = options.client_properties()?;
+
+    // An address overrides both `bootstrap.servers` and `bootstrap.controllers` of the sources
+    // below it, because the two are exclusive.
+    let is_address = |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str());
+    let has_flag = servers.is_some() || controllers.is_some();
+    if has_flag || typed.keys().any(is_address) {
+        properties.retain(|key, _| !is_address(key));
     }
+    typed.retain(|key, _| !(has_flag && is_address(key)));
 
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
-    if controllers.is_none() && !properties.contains_key("bootstrap.controllers") {
+    let names_controllers = [&properties, &typed]
+        .iter()
+        .any(|source| source.contains_key("bootstrap.controllers"));
+    if controllers.is_none() && !names_controllers {
         builder = builder.environment(servers_from_env(session));
     }
-    builder = builder.file(properties);
+    builder = with_properties(builder.file(properties), &typed);
 
     if let Some(servers) = servers {
         builder = builder.flag("bootstrap.servers", servers);

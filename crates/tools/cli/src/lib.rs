@@ -26,6 +26,7 @@ pub mod tool;
 // The arguments and state of one invocation.
 pub mod args;
 pub mod session;
+pub mod suggestion;
 
 // Modules that need no session.
 pub mod advertised;

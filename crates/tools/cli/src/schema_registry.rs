@@ -17,9 +17,10 @@ use ottla_serdes::internal::{
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
-use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection, ProfileService};
+use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection, ProfileService, service_flag};
 use crate::secret;
 use crate::session::Session;
+use crate::suggestion::repeat;
 
 pub use ottla_serdes::internal::is_registry_property;
 
@@ -96,10 +97,10 @@ pub fn find(
             None => Ok(None),
         };
     };
-    if let Some(service) =
-        service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url)))
-    {
-        inherit_security(&mut properties, &service)?;
+    let service =
+        service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url)));
+    if let Some(service) = &service {
+        inherit_security(&mut properties, service)?;
     }
     let withheld = || {
         "not sending the credentials from the properties, because they are for a different schema \
@@ -112,10 +113,17 @@ pub fn find(
     for warning in config.warnings.iter().chain(&notice) {
         session.warn(warning);
     }
-    Ok(Some(Registry::new(
-        config,
-        Some(choice.registry_guard(&urls(&properties))),
-    )))
+    let registry = Registry::new(config, Some(choice.registry_guard(&urls(&properties))));
+
+    let address = service_flag(
+        session,
+        service.is_some(),
+        FLAGS[0],
+        &registry.url().to_string(),
+    );
+    session.suggestions.lock().registry =
+        address + &repeat(options, &["command-config"]) + &repeat(options, &FLAGS[1..]);
+    Ok(Some(registry))
 }
 
 /// Adds the brokers' TLS settings and password, unless the registry has its own.
@@ -266,6 +274,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     {
         typed.insert(key.to_owned(), value.to_owned());
     }
+    typed.extend(options.client_properties()?);
     layers.push(typed);
     Ok(layers)
 }

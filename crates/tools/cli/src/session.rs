@@ -20,6 +20,7 @@ use anyhow::Context;
 use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
 use ottla_client::{ClientError, Cluster};
 use ottla_wire::common::{escape, loggers};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::args::Options;
@@ -30,6 +31,7 @@ use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
 use super::progress::{self, BoxedFuture, WithProgress};
 pub use super::retry_notices::NOTICE_DELAY;
+use super::suggestion::{Suggestions, TypedFlags};
 use super::terminal::{EscapingWriter, printable};
 use super::{advertised, denied, java_exception, retry_notices, secret_text};
 
@@ -82,6 +84,9 @@ pub struct Session {
     secrets: Vec<(String, String)>,
     /// Phrase replacements applied to messages, as (old, new) pairs.
     wording: &'static [(&'static str, &'static str)],
+    pub(crate) typed_flags: TypedFlags,
+    /// The connection flags for suggested commands. Resolving a connection sets them.
+    pub suggestions: Arc<Mutex<Suggestions>>,
     /// Whether the advice about a missing permission was already printed.
     has_advised: bool,
 }
@@ -161,6 +166,8 @@ impl Session {
             local_broker: None,
             secrets: Vec::new(),
             wording: &[],
+            typed_flags: TypedFlags::default(),
+            suggestions: Arc::default(),
             has_advised: false,
         }
     }
@@ -262,6 +269,7 @@ impl Session {
             self.consent.give();
         }
 
+        self.typed_flags = TypedFlags::read(options);
         self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
         self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
@@ -466,6 +474,22 @@ impl Session {
             .try_for_each(|name| writeln!(self.err, "  {name}"))
     }
 
+    /// Returns the flags that connect a command to this command's cluster, with a leading space.
+    pub fn connection_flags(&self) -> String {
+        self.suggestions.lock().cluster.clone()
+    }
+
+    /// Like [`Session::connection_flags`] for the cluster that the `--to-*` flags name, if any.
+    pub fn target_flags(&self) -> &str {
+        &self.typed_flags.target
+    }
+
+    /// Adds the connection flags to the commands that `text` suggests. Warnings and errors get
+    /// them without this call.
+    pub fn complete_commands(&self, text: &str) -> String {
+        self.suggestions.lock().complete(text).0
+    }
+
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
     fn user_error(&mut self, message: String) -> Failure {
         let mut message = self.without_secrets(message);
@@ -475,6 +499,9 @@ impl Session {
 
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
+
+        let message = self.complete_commands(&message);
+        let advice = advice.map(|advice| self.complete_commands(&advice));
         Failure {
             message: if self.compat {
                 message

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::rc::Rc;
 
-pub use crate::health::advice::{complete_advice, repeat_flags};
+pub use crate::health::advice::complete_advice;
 pub use crate::schemas::decisions::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };

@@ -155,9 +155,10 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
                 partition, offset, ..
             },
         ) = (shell_word(&queue.topic), first);
+        let connection = session.connection_flags();
         session.warn(format_args!(
             "to see one: ottla consume {topic} --partition {partition} --offset {offset} \
-             --max-messages 1"
+             --max-messages 1{connection}"
         ));
     }
     Ok(())

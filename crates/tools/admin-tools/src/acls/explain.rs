@@ -303,7 +303,6 @@ impl<'a> Explanation<'a> {
 
 pub(super) async fn explain(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
     questions: &[AccessQuery],
 ) -> anyhow::Result<Exit> {
@@ -312,17 +311,7 @@ pub(super) async fn explain(
         .await?;
     let has_networks = matches_networks(admin, &bindings).await?;
     let (acls, authorizer) = build_authorizer(bindings, has_networks);
-    let connection = options.occurrences(&[
-        "bootstrap-server",
-        "bootstrap-controller",
-        "command-config",
-        "profile",
-    ]);
-    let program = connection
-        .iter()
-        .fold(session.program().to_owned(), |line, (flag, value)| {
-            format!("{line} --{flag} {}", shell_word(value))
-        });
+    let program = session.program().to_owned() + &session.connection_flags();
     let answers: Vec<Explanation<'_>> = questions
         .iter()
         .map(|question| Explanation::new(question, &authorizer, &acls, &program))

@@ -98,7 +98,7 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
         Action::Explain => {
             let questions = explain::parse_queries(options)?;
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
-                explain::explain(session, options, admin, &questions).await
+                explain::explain(session, admin, &questions).await
             })
         }
         Action::Add => {

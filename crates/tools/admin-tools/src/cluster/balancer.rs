@@ -56,7 +56,8 @@ pub(super) async fn run(
     if session.format() == Format::Json {
         print_json(session, &status)?;
     } else {
-        writeln!(session.out, "{}", format_with_advice(&status))?;
+        let summary = session.complete_commands(&format_with_advice(&status));
+        writeln!(session.out, "{summary}")?;
         if verb == Action::Status {
             print_details(session, &status)?;
         }
@@ -172,7 +173,8 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
             .map(|it| format!("Note: {}.", json_text(it))),
     );
     if !lines.is_empty() {
-        writeln!(session.out, "\n{}", lines.join("\n"))?;
+        let details = session.complete_commands(&lines.join("\n"));
+        writeln!(session.out, "\n{details}")?;
     }
     Ok(())
 }

@@ -14,15 +14,6 @@ use super::resets::{self, NewOffsets};
 use super::target::CommittedOffsets;
 use crate::counts::{pluralize, pluralize_with_commas};
 
-/// The connection flags to copy into the suggested undo command.
-const CONNECTION_FLAGS: [&str; 5] = [
-    "bootstrap-server",
-    "command-config",
-    "command-property",
-    "connect-to",
-    "profile",
-];
-
 type Offsets = BTreeMap<String, NewOffsets>;
 
 /// Returns whether to print the summary and undo hint. The `kafka-*` tools omit them in scripts.
@@ -181,10 +172,7 @@ impl OldOffsets {
         }
 
         words.push(flag("from-file", &path.to_string_lossy()));
-        for (name, value) in options.occurrences(&CONNECTION_FLAGS) {
-            words.push(flag(name, value));
-        }
-        Ok(words.join(" ") + " --execute")
+        Ok(words.join(" ") + &session.connection_flags() + " --execute")
     }
 }
 

@@ -172,6 +172,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     if let Some(path) = options.value("command-config")? {
         builder = builder.file(connect::properties_file(session, path)?);
     }
+    builder = connect::with_properties(builder, &options.client_properties()?);
     if let Some(servers) = options.value("broker-list")? {
         builder = builder.flag("bootstrap.servers", servers);
     }

@@ -1,5 +1,7 @@
-//! ottla-only connection syntax: `--connect-to`, and shorthands such as `-b localhost` and
+//! ottla-only connection syntax: `--connect-to`, `-X`, and shorthands such as `-b localhost` and
 //! `--timeout 5s`, which are expanded to Kafka's syntax before a tool reads them.
+
+use std::collections::BTreeMap;
 
 use clap::{Arg, Command};
 use ottla_client::internal::{AddressMap, with_default_port};
@@ -9,6 +11,27 @@ use crate::exit::Usage;
 use crate::{advertised, time};
 
 const OTTLA: &str = "ottla";
+
+/// The clap id of the `--command-property` flag that ottla adds to tools that lack it in Kafka.
+pub const CLIENT_PROPERTY: &str = "client-property";
+
+pub(super) fn client_property() -> Arg {
+    let help = "Set a client property (also -X). Overrides --command-config; may be repeated";
+    super::value(CLIENT_PROPERTY, "NAME=VALUE", help)
+        .long("command-property")
+        .help_heading("Connection")
+}
+
+/// Expands kcat's `-X` and `-XNAME=VALUE` in a command that has `--command-property`.
+pub(super) fn expand_property(command: &Command, word: &str) -> Option<String> {
+    let attached = word.strip_prefix("-X")?.trim_start_matches('=');
+    command
+        .get_arguments()
+        .find(|arg| arg.get_long() == Some("command-property"))?;
+
+    let separator = if attached.is_empty() { "" } else { "=" };
+    Some(format!("--command-property{separator}{attached}"))
+}
 
 pub(super) fn connect_to() -> Arg {
     super::value(
@@ -58,6 +81,21 @@ pub(super) fn expand(command: &Command, words: &mut [String]) {
 }
 
 impl Options {
+    /// Returns the properties of the [`CLIENT_PROPERTY`] flag. Tools that have the flag in Kafka
+    /// read it themselves, by Kafka's rules.
+    pub fn client_properties(&self) -> Result<BTreeMap<String, String>, Usage> {
+        let mut properties = BTreeMap::new();
+        for pair in self.values_if_defined(CLIENT_PROPERTY) {
+            // The text may be a password without its name, so the error does not repeat it.
+            let (key, value) = pair
+                .split_once('=')
+                .filter(|(key, _)| !key.trim().is_empty())
+                .ok_or_else(|| Usage::new("-X and --command-property take NAME=VALUE"))?;
+            properties.insert(key.trim().to_owned(), value.to_owned());
+        }
+        Ok(properties)
+    }
+
     /// Returns all values of `--connect-to` or `--to-connect-to`, separated by commas.
     pub fn mappings(&self, flag: &str) -> Option<String> {
         Some(self.values_if_defined(flag))

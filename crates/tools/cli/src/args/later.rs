@@ -5,7 +5,7 @@
 
 use clap::{Arg, Command};
 
-use super::TIMEOUT_ARG_ID;
+use super::{CLIENT_PROPERTY, TIMEOUT_ARG_ID};
 
 const LAG_CHECK_FLAGS: &[&str] = &["status", "max", "max-age", "wait"];
 
@@ -76,6 +76,7 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
         &["leaders-only", "continuous", "heal-after", "even-after"],
     ),
     ("", &["connect-to", "to-connect-to"]),
+    ("", &[CLIENT_PROPERTY]),
     ("cluster", &["topic", "name"]),
     ("profile", &["connect-url", "sql-url", "use"]),
     ("sql", &["keep-case"]),

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::legacy_flags::{self, Handling};
-use super::{Arity, OtherTools, arity, later, misplaced, pasted, short_flags};
+use super::{Arity, OtherTools, arity, connection, later, misplaced, pasted, short_flags};
 use crate::exit::Usage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -86,7 +86,7 @@ fn find_by_prefix<'a>(
 
 /// Resolves an argument to its flag and attached value. For combined short flags, returns the last.
 pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
-    let mut word = word.to_owned();
+    let mut word = connection::expand_property(command, word).unwrap_or_else(|| word.to_owned());
     for _ in command.get_arguments() {
         let Some((long, rest)) = short_flags::expand(command, &word).ok()? else {
             break;
@@ -128,7 +128,9 @@ pub(super) fn rewrite(
             rewritten.stray.extend(args);
             break;
         }
-        if let Some((long, rest)) = short_flags::expand(command, &word)? {
+        if !strict && let Some(long) = connection::expand_property(command, &word) {
+            word = long;
+        } else if let Some((long, rest)) = short_flags::expand(command, &word)? {
             word = long;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         } else if !strict && let Some((plain, rest)) = pasted::normalize_flag(&word) {

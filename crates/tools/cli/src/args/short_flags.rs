@@ -11,11 +11,6 @@ const DASHED_NAME_HINT: &str = "put '--' before a name that starts with '-'";
 /// Short flags known from kcat, rpk, jq and kubectl, with the equivalent long flag and a hint.
 const HINTS: &[(char, &str, &str)] = &[
     (
-        'X',
-        "command-config",
-        "put client properties in a file and pass it with --command-config FILE",
-    ),
-    (
         'F',
         "command-config",
         "use --command-config FILE for client properties",

@@ -28,6 +28,7 @@ use super::store::{Entry, Profiles};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
 use crate::session::Session;
+use crate::suggestion::{Suggestions, TypedFlags};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChosenBy {
@@ -215,6 +216,8 @@ pub(crate) struct ProfileSelection {
     has_empty_variable: bool,
     /// The `--connect-to` address mappings on the command line.
     connect_to: Option<String>,
+    typed_flags: TypedFlags,
+    suggestions: Arc<Mutex<Suggestions>>,
 }
 
 impl ProfileSelection {
@@ -282,6 +285,8 @@ impl ProfileSelection {
             local_broker,
             has_empty_variable,
             connect_to: session.connect_to.clone(),
+            typed_flags: session.typed_flags.clone(),
+            suggestions: Arc::clone(&session.suggestions),
         })
     }
 
@@ -371,9 +376,39 @@ impl ProfileSelection {
 
     pub(crate) fn into_chooser(self) -> ProfileChooser {
         Arc::new(move |named: Option<&str>, variable: Option<&str>| {
-            self.choose_or_local(named, variable)
-                .map(|it| self.with_mappings(it))
+            let profile = self.choose_or_local(named, variable)?;
+            self.suggestions.lock().cluster = self.connection_flags(&profile, named, variable);
+            Ok(self.with_mappings(profile))
         })
+    }
+
+    pub(crate) fn chosen_name(&self) -> Option<&str> {
+        self.chosen.as_ref().map(|(profile, _)| &*profile.name)
+    }
+
+    /// Returns the flags that give another command the same connection as `resolved`.
+    fn connection_flags(
+        &self,
+        resolved: &Profile,
+        named: Option<&str>,
+        variable: Option<&str>,
+    ) -> String {
+        // `--profile` sends the profile's credentials to any address, so it is only for a profile
+        // that was used.
+        let is_used = self.chosen.as_ref().is_some_and(|(chosen, _)| {
+            let mut properties = chosen.properties.iter();
+            chosen.name == resolved.name
+                && properties.all(|(key, value)| resolved.properties.get(key) == Some(value))
+        });
+
+        let implied = if is_used && self.has_address() {
+            None
+        } else {
+            variable.or(addresses::from_properties(&resolved.properties))
+        };
+
+        let profile = self.chosen_name().filter(|_| is_used);
+        self.typed_flags.for_cluster(profile, named, implied)
     }
 
     fn with_mappings(&self, mut profile: Profile) -> Profile {

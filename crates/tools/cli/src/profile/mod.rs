@@ -18,6 +18,7 @@ use ottla_client::ProfileChooser;
 use crate::args::Options;
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::session::Session;
+use crate::suggestion::flag;
 
 pub(crate) use choice::{ChosenBy, ChosenProfile, ProfileSelection};
 pub use services::ProfileService;
@@ -52,11 +53,13 @@ pub fn service(
     options: &Options,
     name: &str,
 ) -> anyhow::Result<Option<ProfileService>> {
-    let file = options
+    let mut file = options
         .value_if_defined("command-config")?
         .map(read_properties)
         .transpose()?
         .unwrap_or_default();
+    file.extend(options.client_properties()?);
+
     let in_file = BOOTSTRAP_PROPERTIES
         .iter()
         .find_map(|key| file.get(*key).map(String::as_str));
@@ -71,6 +74,19 @@ pub fn service(
     Ok(selection
         .for_registry(brokers)
         .and_then(|profile| ProfileService::from_properties(profile.properties, name)))
+}
+
+/// Returns the flag that selects a service: `--profile` if the service is the selected profile's,
+/// and otherwise `url_flag` with its URL.
+pub fn service_flag(session: &Session, is_of_profile: bool, url_flag: &str, url: &str) -> String {
+    let selection = ProfileSelection::read(session, session.requested_profile()).ok();
+    let name = selection.as_ref().and_then(ProfileSelection::chosen_name);
+
+    match (name.filter(|_| is_of_profile), session.requested_profile()) {
+        (Some(name), _) => flag("profile", name),
+        (None, Some(name)) => flag("profile", name) + &flag(url_flag, url),
+        (None, None) => flag(url_flag, url),
+    }
 }
 
 /// Returns the names of all profiles, or none if the file cannot be read.

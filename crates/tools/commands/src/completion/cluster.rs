@@ -62,9 +62,10 @@ impl ConnectionArgs {
         let common_name = |id: &str, value: &str| match id {
             "broker-list" if value.contains(':') => Some("bootstrap-server"),
             FORMER_COMMAND_CONFIG | "consumer.config" | "producer.config" => Some("command-config"),
-            "consumer-property" | "producer-property" | "producer-props" => {
-                Some("command-property")
-            }
+            args::CLIENT_PROPERTY
+            | "consumer-property"
+            | "producer-property"
+            | "producer-props" => Some("command-property"),
             _ => {
                 let own = [
                     "bootstrap-server",

@@ -206,9 +206,11 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
             Kind::Pairs(PropertyScope::Entity)
         }
         "override" => Kind::Pairs(PropertyScope::Node),
-        "command-property" | "consumer-property" | "producer-property" | "producer-props" => {
-            Kind::Pairs(PropertyScope::Client(client(program)))
-        }
+        "command-property"
+        | ottla_cli::args::CLIENT_PROPERTY
+        | "consumer-property"
+        | "producer-property"
+        | "producer-props" => Kind::Pairs(PropertyScope::Client(client(program))),
         "reader-property" => Kind::Pairs(PropertyScope::Reader),
         "property" if client(program) == ClientKind::Producer => Kind::Pairs(PropertyScope::Reader),
         "formatter-property" | "property" => Kind::Pairs(PropertyScope::Formatter),

@@ -221,6 +221,7 @@ fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
             &[
                 "bootstrap-server",
                 "command-config",
+                args::CLIENT_PROPERTY,
                 "profile",
                 "connect-to",
             ],

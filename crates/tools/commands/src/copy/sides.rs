@@ -22,6 +22,8 @@ pub(super) struct ClusterConnection {
     pub(super) admin: Admin,
     /// The display name: the profile name, or else the bootstrap addresses.
     pub(super) label: String,
+    /// The flags that connect a suggested command to this cluster.
+    pub(super) flags: String,
     _notices: Rc<NoticeGuard>,
 }
 
@@ -97,7 +99,14 @@ impl ClusterConnection {
         } else {
             Session::report_lost_brokers
         };
+        let flags = if is_target {
+            session.target_flags().to_owned()
+        } else {
+            session.connection_flags()
+        };
+
         Ok(ClusterConnection {
+            flags,
             label,
             _notices: Rc::new(tell(session, admin.cluster())),
             admin,

@@ -168,7 +168,8 @@ impl Target {
             let advice = match has < needs {
                 true => format!(
                     "add partitions with 'kafka-topics --alter --topic {name} --partitions \
-                     {needs}', or name a new topic"
+                     {needs}{}', or name a new topic",
+                    side.flags
                 ),
                 false => "name a new topic, because a key must stay in its partition".to_owned(),
             };

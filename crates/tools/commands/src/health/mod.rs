@@ -127,15 +127,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let mut report = report?;
-    report.complete_advice(&advice::repeat_flags(
-        &options,
-        &[
-            "profile",
-            "bootstrap-server",
-            "command-config",
-            "connect-to",
-        ],
-    ));
+    report.complete_advice(&session.connection_flags());
     match print(session, &report) {
         // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),

@@ -153,6 +153,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "topic-id",
         "bootstrap-server",
         "command-config",
+        args::CLIENT_PROPERTY,
         "connect-to",
         "profile",
     ]

@@ -73,9 +73,10 @@ pub(super) enum Flags {
 }
 
 /// The default short flags, used if the tool has the long flag and the letter is still free.
-const SHORT_FLAGS: [(char, &str); 8] = [
+const SHORT_FLAGS: [(char, &str); 9] = [
     ('b', "bootstrap-server"),
     ('X', "command-property"),
+    ('X', ottla_cli::args::CLIENT_PROPERTY),
     ('t', "topic"),
     ('g', "group"),
     ('o', "output"),

@@ -216,8 +216,8 @@ impl ReadLoop<'_> {
                     );
                     session.warn(format_args!(
                         "nothing to read yet; a new share group starts at the end of a topic: to \
-                         read existing records, stop this consumer and run kafka-share-groups \
-                         --reset-offsets --group {group} --topic {topic} --to-earliest --execute"
+                         read existing records, stop this consumer and run 'kafka-share-groups \
+                         --reset-offsets --group {group} --topic {topic} --to-earliest --execute'"
                     ));
                 }
                 continue;

@@ -210,11 +210,13 @@ impl LatencyArgs {
         let servers = values.get("bootstrap-server")?;
         let environment = connect::env_servers_unless_compat(session);
         let profile = connect::profile(session)?;
+        let typed = options.client_properties()?;
         let config = |kind, fixed: &[(&str, &str)]| {
             let mut builder = ClientConfig::builder(kind)
                 .profile_from(profile.clone())
                 .environment(environment.clone())
                 .file(file.clone());
+            builder = connect::with_properties(builder, &typed);
             for (name, value) in fixed
                 .iter()
                 .copied()
