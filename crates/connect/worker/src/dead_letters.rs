@@ -188,7 +188,8 @@ impl DeadLetters {
                 &facts,
                 problem,
                 format!(
-                    "set cleanup.policy=delete for {}, and restart the sink",
+                    "set cleanup.policy=delete for {}, with retention.ms=-1 and retention.bytes=-1 \
+                     to keep its old records, and restart the sink",
                     self.topic
                 ),
             );

@@ -139,7 +139,8 @@ pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
         placement.partition
     ));
     Err(failure.advise(format!(
-        "start a broker that has a replica ({}), or delete the topic",
+        "start a broker that has a replica ({}); if none can return, copy the topic's other \
+         partitions before you delete it",
         format_ids(&placement.replicas)
     )))
 }

@@ -386,6 +386,10 @@ impl Target {
                     State::Missing(_) => {
                         format!("add --config {remedy} to keep them, or --allow-cleanup")
                     }
+                    // Without compaction, retention would delete the target's own old records.
+                    _ if remedy.starts_with("cleanup.policy") => {
+                        "copy to a new topic to keep them, or add --allow-cleanup".to_owned()
+                    }
                     _ => format!(
                         "set {remedy} with kafka-configs to keep them, or add --allow-cleanup"
                     ),

@@ -33,8 +33,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
         "refusing tiered partitions",
         advice,
     );
-    let advice = "their consumers wait; bring the store or the object back, or delete its records; \
-                  see 'ottla delete-records --help'";
+    let advice = "their consumers wait; bring the store or the object back, or give up all \
+                  records up to its end; see 'ottla delete-records --help'";
     with_cause(
         &mut check,
         facts,

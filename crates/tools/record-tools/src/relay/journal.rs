@@ -207,7 +207,7 @@ impl Journal {
         let unreadable = || format!("cannot read {path}");
         let damaged = || {
             Failure::new(format!("the journal {path} is damaged"))
-                .advise("delete it and the target, and copy again")
+                .advise("delete it, and copy again to a new target")
         };
         let mut file = BufReader::new(&self.file);
         file.rewind().with_context(unreadable)?;

@@ -42,7 +42,7 @@ use super::select::PartitionChunk;
 use super::topic::{RetriableError, Topic};
 
 const MAX_IN_FLIGHT_REQUESTS: usize = 32;
-const RESTART_ADVICE: &str = "delete the target, and copy again";
+const RESTART_ADVICE: &str = "copy again to a new topic";
 
 /// The target topic's batch size limit, and the user's options for writing to it.
 #[derive(Clone, Copy, Debug)]
@@ -548,9 +548,9 @@ impl TopicSink {
                 ErrorCode::InvalidRecord if is_of_schema => {
                     advised("disable the target's schema validation for the copy")
                 }
-                ErrorCode::InvalidRecord => {
-                    advised("if these records have no key, set its cleanup.policy to delete")
-                }
+                ErrorCode::InvalidRecord => advised(
+                    "if these records have no key, copy them to a topic that is not compacted",
+                ),
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });
         }
