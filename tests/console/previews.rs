@@ -356,3 +356,31 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
         "There is no topic absent. SHOW TOPICS; lists them."
     );
 }
+
+#[test]
+fn a_compacted_topic_with_records_is_guarded() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    serve.tool(&["topics", "create", "table", "-c", "cleanup.policy=compact"]);
+
+    let more = json!({"topic": "table", "partitions": 2, "preview": true});
+    assert!(browser.ask("topic/partitions", more.clone())["confirm"].is_null());
+
+    let record = json!({"topic": "table", "key": {"text": "k"}, "value": {"text": "v"}});
+    browser.change("records/produce", record);
+    let preview = browser.ask("topic/partitions", more);
+    assert_eq!(preview["confirm"], "table");
+    assert!(preview["warnings"].to_string().contains("is compacted"));
+
+    let refusal = browser.post(
+        "topic/truncate",
+        &json!({"topic": "table", "preview": true}),
+    );
+    assert!(
+        refusal
+            .body
+            .contains("-c retention.ms=-1 -c retention.bytes=-1"),
+        "{}",
+        refusal.body
+    );
+}

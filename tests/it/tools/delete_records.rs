@@ -92,7 +92,9 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
          ! kafka-delete-records: topic 't' has no partition 1; the last partition is 0\n\
          ! kafka-delete-records: topic 'T' does not exist; did you mean 't'?\n\
          ! kafka-delete-records: topic 'log' is compacted, so its records cannot be deleted; first \
-         set cleanup.policy=compact,delete, which also enables retention\n\
+         run 'ottla topics alter log -c cleanup.policy=compact,delete -c retention.ms=-1 -c \
+         retention.bytes=-1', and afterwards 'ottla topics alter log -c cleanup.policy=compact \
+         --delete-config retention.ms --delete-config retention.bytes'\n\
          ! kafka-delete-records: nothing was deleted\n\
          exit code 1\n\
          $ kafka-get-offsets --topic t --time earliest\n\

@@ -72,6 +72,7 @@ mod streams_groups;
 mod terminal;
 mod test_data;
 mod topic_policy;
+mod topic_safeguards;
 mod topics;
 mod topics_file;
 mod transactional_message_copier;

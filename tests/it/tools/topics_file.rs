@@ -306,23 +306,20 @@ async fn requests_are_batched_within_the_controllers_limit() {
 async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data").display().to_string();
-    for (entry, error) in [
-        (
-            "configs: {retention.ms: soon}",
-            "line 2: Invalid value soon",
-        ),
-        ("replicationFactor: 3", "needs 3 brokers"),
+    let invalid = "configs: {retention.ms: soon}";
+    for (entry, nodes, error) in [
+        (invalid, "", "line 2: Invalid value soon"),
+        (invalid, " --nodes 2", "line 2: Invalid value soon"),
+        ("replicationFactor: 3", " --nodes 2", "needs 3 brokers"),
     ] {
         let file = write(dir.path(), &format!("- {{name: a, {entry}}}"));
-        for nodes in ["", " --nodes 2"] {
-            assert_fails(
-                call(&format!(
-                    "ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}"
-                )),
-                error,
-            )
-            .await;
-        }
+        assert_fails(
+            call(&format!(
+                "ottla serve --listen 127.0.0.1:0 --data {data} --topics {file}{nodes}"
+            )),
+            error,
+        )
+        .await;
     }
     assert!(!Path::new(&data).exists());
     let start = |entries: &str| {
@@ -332,6 +329,76 @@ async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
     start(first).terminate();
     let broker = start("- {name: a, partitions: 5, configs: {}}\n- name: b");
     run_ok(apply(&broker, "--check", &format!("{first}\n- name: b"))).await;
+}
+
+#[tokio::test]
+async fn a_single_node_reads_a_mounted_directory_of_production_files() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("room");
+
+    // The layout of a ConfigMap volume, and the files that editors leave.
+    let documents = "---\ntopics: [{name: a, replicationFactor: 3}]\n---\n# None.\n---\ntopics:\n- \
+                     {name: b, configs: {min.insync.replicas: 2}}\n---\n";
+    std::fs::create_dir(dir.path().join("..data")).expect("room");
+    put("..data/first.yaml", documents);
+    std::os::unix::fs::symlink("..data/first.yaml", dir.path().join("first.yaml")).expect("a link");
+    for ignored in ["first.yaml~", ".#first.yaml", "first.yaml.bak", "README.md"] {
+        put(ignored, documents);
+    }
+    put("empty.yml", "# Nothing yet.\n");
+    put("second.json", r#"{"topics": [{"name": "c"}]}"#);
+
+    let path = dir.path().display().to_string();
+    let broker = Broker::start_with(&["--ephemeral", "--topics", &path]);
+    let lowered = "- {name: a, replicationFactor: 1}\n- {name: b, configs: {min.insync.replicas: \
+                   1}}\n- name: c";
+    run_ok(apply(&broker, "--check", lowered)).await;
+
+    put("third.yaml", "topics:\n- name: b");
+    let twice = format!(
+        "{path}/third.yaml: line 2: topic 'b' is already defined on line 7 of {path}/first.yaml"
+    );
+    assert_fails(topics(&broker, &format!("apply {path}")), &twice).await;
+
+    let empty = tempfile::tempdir().expect("a directory");
+    let line = format!("apply {}", empty.path().display());
+    assert_fails(topics(&broker, &line), "has no .yaml").await;
+}
+
+#[tokio::test]
+async fn the_values_of_a_diff_apply_without_changes() {
+    let broker = Broker::start();
+    let configs = "{retention.ms: 9223372036854775807, retention.bytes: -1, segment.ms: 1y, \
+                   flush.ms: 90061001, delete.retention.ms: 9223372036854775807, segment.bytes: 2097152}";
+    let diff = run_ok(apply(
+        &broker,
+        "--execute",
+        &format!("- {{name: t, configs: {configs}}}"),
+    ))
+    .await;
+
+    let printed: Vec<&str> = diff
+        .lines()
+        .filter(|line| line.starts_with("    "))
+        .collect();
+    assert_eq!(printed.len(), 6, "{diff}");
+    let file = format!("- name: t\n  configs:\n{}", printed.join("\n"));
+    run_ok(apply(&broker, "--check", &file)).await;
+}
+
+#[tokio::test]
+async fn the_files_of_other_tools_point_to_export() {
+    for file in [
+        "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaTopic\nmetadata: {name: t}",
+        "meta: {name: t, cluster: local}\nspec: {partitions: 9}",
+        "apiVersion: kafka.jikkou.io/v1beta2\nkind: KafkaTopicList\nitems: []",
+        "topics:\n  t:\n    partitions: 6\n    replication: 3",
+        "context: company\nprojects: [{name: p, topics: [{name: t}]}]",
+        "topic: events\nservices: {producers: [getsentry/sentry]}",
+    ] {
+        let advice = "apply it with that tool and run 'ottla topics export";
+        assert_fails(call("ottla topics apply -").input(file.as_bytes()), advice).await;
+    }
 }
 
 #[tokio::test]

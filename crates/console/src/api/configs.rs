@@ -7,7 +7,7 @@ use ottla_client::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource,
 };
 use ottla_tools::internal::{data_loss_warning, resolve_unit};
-use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::dependents;
@@ -145,6 +145,10 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         format!("{noun} '{}'", resource.name)
     };
+    let planned = changes
+        .iter()
+        .filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)))
+        .collect_map();
     let (mut rows, mut added, mut operations, mut losses) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (name, value) in &changes {
@@ -169,7 +173,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .to_owned(),
             shown.unwrap_or_else(|| "(the default)".to_owned()),
         ]);
-        losses.extend(data_loss_warning(name, old, value.as_deref()));
+        losses.extend(data_loss_warning(name, old, value.as_deref(), &planned));
         let type_ = if value.is_some() {
             AlterConfigOpType::Set
         } else {

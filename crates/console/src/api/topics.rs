@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{NewPartitions, NewTopic};
+use ottla_tools::internal::{PartitionIncrease, repartition_warnings};
 use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
@@ -210,6 +211,12 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     single_result(admin.create_partitions(&wanted, true).await)?;
+    let increase = PartitionIncrease {
+        topic: name,
+        total_count,
+        policy: None,
+    };
+    let moved_keys = repartition_warnings(admin, &[increase]).await.remove(name);
     let command = call.short("topics alter", &[name], &flag("partitions", total_count));
     let apply = async move {
         single_result(admin.create_partitions(&wanted, false).await)
@@ -225,6 +232,8 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
         command,
         Box::pin(apply),
     )
+    .require_confirmation(moved_keys.is_some().then_some(name))
+    .warn(moved_keys)
     .warn(warnings)
     .warn(dependents::collect_warnings(call, name).await?)
     .pin_topic(name, keeper))

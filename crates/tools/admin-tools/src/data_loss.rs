@@ -1,13 +1,17 @@
 //! Detects changes that make brokers delete records or a service lose state. The console requires
 //! typing a name to confirm them, and the `ottla` subcommands prompt on a terminal.
 //!
-//! Invariant: scripts and Kafka-style invocations get no prompt, and send no extra requests.
+//! Invariant: for the changes of this file, scripts and Kafka-style invocations get no prompt, and
+//! send no extra requests.
+
+use std::collections::BTreeMap;
 
 use ottla_cli::args::Options;
 use ottla_cli::session::Session;
 use ottla_client::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
+use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// Returns whether a config change may delete currently retained records. `old` is `None` if
@@ -46,9 +50,41 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
     }
 }
 
+/// Returns whether the `planned` values of a topic's other configs keep a change from deleting
+/// records.
+fn is_harmless(name: &str, old: Option<&str>, planned: &BTreeMap<&str, &str>) -> bool {
+    let Some(policy) = planned.get("cleanup.policy") else {
+        return false;
+    };
+
+    match name {
+        "retention.ms" | "retention.bytes" => !policy.contains("delete"),
+        "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => {
+            !policy.contains("compact")
+        }
+        "cleanup.policy" => {
+            let is_unlimited = |limit| planned.get(limit) == Some(&"-1");
+            old.is_some_and(|old| old.contains("compact"))
+                && is_unlimited("retention.ms")
+                && is_unlimited("retention.bytes")
+        }
+        _ => false,
+    }
+}
+
 /// Returns a warning phrase if a config change may delete records. `old` is `None` if unknown;
-/// `new` is `None` if the config is being removed.
-pub fn data_loss_warning(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
+/// `new` is `None` if the config is being removed. `planned` has the values that are known to apply
+/// after the change.
+pub fn data_loss_warning(
+    name: &str,
+    old: Option<&str>,
+    new: Option<&str>,
+    planned: &BTreeMap<&str, &str>,
+) -> Option<String> {
+    if is_harmless(name, old, planned) {
+        return None;
+    }
+
     // A value below one second suggests that the user forgot the unit.
     let count = new
         .and_then(|new| new.trim().parse::<u16>().ok())
@@ -87,13 +123,19 @@ pub(crate) async fn warn_internal_topics(
     Ok(has_warned)
 }
 
-/// Warns and prompts if a topic or broker config change may lose data. Returns whether to proceed.
-pub(crate) async fn confirm(
+/// Warns if a topic or broker config change may lose data. Returns the resources to [`confirm`].
+pub(crate) async fn warn_of_changes(
     session: &mut Session,
     admin: &Admin,
     resources: &[ConfigResource],
     changes: &[AlterConfigOp],
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Vec<String>> {
+    let planned = changes
+        .iter()
+        .filter(|change| change.type_ == AlterConfigOpType::Set)
+        .filter_map(|change| Some((change.name.as_str(), change.value.as_deref()?)))
+        .collect_map();
+
     let mut uncertain = Vec::new();
     for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
         let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
@@ -122,7 +164,8 @@ pub(crate) async fn confirm(
                 .flatten()
                 .find(|entry| entry.name == change.name)
                 .and_then(|entry| entry.value.as_deref());
-            if let Some(loss) = data_loss_warning(&change.name, old, change.value.as_deref()) {
+            let new = change.value.as_deref();
+            if let Some(loss) = data_loss_warning(&change.name, old, new, &planned) {
                 let now = old
                     .map(|old| format!(" has {}={old}", change.name))
                     .unwrap_or_default();
@@ -132,14 +175,17 @@ pub(crate) async fn confirm(
         }
         uncertain.extend(has_warned.then_some(what));
     }
-    if uncertain.is_empty() {
-        Ok(true)
-    } else {
-        session.confirm(
-            &format!("Change {}?", ottla_cli::args::join_names(uncertain, "and")),
-            false,
-        )
+    Ok(uncertain)
+}
+
+/// Asks on a terminal before these resources are changed. Returns whether to proceed.
+pub(crate) fn confirm(session: &mut Session, resources: Vec<String>) -> anyhow::Result<bool> {
+    if resources.is_empty() {
+        return Ok(true);
     }
+
+    let names = ottla_cli::args::join_names(resources, "and");
+    session.confirm(&format!("Change {names}?"), false)
 }
 
 #[cfg(test)]

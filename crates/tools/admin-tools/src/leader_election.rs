@@ -147,7 +147,7 @@ fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<an
         Some(ClientError::Api(api)) if api.code == ErrorCode::ClusterAuthorizationFailed => {
             "Not authorized to perform leader election"
         }
-        Some(other @ ClientError::Api(_)) => {
+        Some(other) if matches!(other, ClientError::Api(_)) || other.is_unsupported_version() => {
             return Ok(Failure::new(format!(
                 "java.util.concurrent.ExecutionException: {}",
                 java_exception::exception(other)

@@ -28,6 +28,7 @@ pub mod metadata_shell;
 pub mod moves;
 pub mod rate_meter;
 pub mod reassign_partitions;
+pub mod repartitioning;
 pub mod replica_verification;
 pub mod run_class;
 pub mod screen;

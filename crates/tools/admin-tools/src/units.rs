@@ -36,17 +36,56 @@ const SUFFIXES: [(&str, u32); 12] = [
     ("tib", 4),
 ];
 
+const DAY_MS: i64 = 86_400_000;
+/// How the absence of a limit is printed and read.
+const UNLIMITED: &str = "unlimited";
+
+/// Returns the number that stands for no limit in a config. `delete.retention.ms` rejects -1.
+fn unlimited_value(name: &str) -> Option<i64> {
+    if name.contains("retention.") && !name.contains("delete.retention.") {
+        return Some(-1);
+    }
+
+    let is_limit = [".ms", ".bytes", ".messages"]
+        .iter()
+        .any(|end| name.ends_with(end));
+    is_limit.then_some(i64::MAX)
+}
+
+/// Parses a duration that begins with years of 365 days, or with more days than
+/// [`time::duration_ms`] accepts.
+fn long_duration_ms(mut text: &str) -> Option<i64> {
+    let mut total_ms: i64 = 0;
+    for (unit, unit_ms) in [('y', 365 * DAY_MS), ('d', DAY_MS)] {
+        if let Some((count, rest)) = text.split_once(unit) {
+            let count = i64::try_from(count.trim().parse::<u64>().ok()?).ok()?;
+            total_ms = total_ms.checked_add(count.checked_mul(unit_ms)?)?;
+            text = rest.trim();
+        }
+    }
+
+    match text {
+        "" => Some(total_ms),
+        rest => total_ms.checked_add(time::duration_ms(rest).ok()?),
+    }
+}
+
 /// Returns the value converted to the config's unit, or the unchanged value if it has no unit.
 pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
     let as_is = || Ok(value.to_owned());
     if value.is_empty() || value.parse::<f64>().is_ok() {
         return as_is();
     }
+    if let Some(number) = unlimited_value(name).filter(|_| value == UNLIMITED) {
+        return Ok(number.to_string());
+    }
     if let Some((unit, unit_ms)) = DURATION_CONFIG_SUFFIXES
         .iter()
         .find(|(end, _)| name.ends_with(end))
     {
-        return match time::duration_ms(value) {
+        let parsed =
+            time::duration_ms(value).or_else(|reason| long_duration_ms(value).ok_or(reason));
+        return match parsed {
             Ok(ms) if ms % unit_ms == 0 => Ok((ms / unit_ms).to_string()),
             Ok(_) => Err(Failure::new(format!(
                 "{name}={value} is not a whole number of {}",
@@ -98,8 +137,8 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
 /// MiB`. Returns `None` if a unit would not improve readability.
 pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
     let mut rest: i64 = value.parse().ok()?;
-    if rest == i64::MAX || (rest == -1 && name.contains("retention.")) {
-        return Some("unlimited".to_owned());
+    if rest == i64::MAX || Some(rest) == unlimited_value(name) {
+        return Some(UNLIMITED.to_owned());
     }
     if name.ends_with(".bytes") && rest > 0 {
         let (unit, bits) = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)]
@@ -109,7 +148,7 @@ pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
     }
     let mut parts = Vec::new();
     for (unit, ms) in [
-        ("d", 86_400_000),
+        ("d", DAY_MS),
         ("h", 3_600_000),
         ("m", 60_000),
         ("s", 1000),
@@ -134,6 +173,14 @@ mod tests {
             ("retention.ms", "-1", "-1"),
             ("retention.ms", "soon", "soon"),
             ("retention.ms", "1h 30m", "5400000"),
+            ("retention.ms", "1y", "31536000000"),
+            ("retention.ms", "1y 1d 1s", "31622401000"),
+            ("retention.ms", "1y ago", "1y ago"),
+            ("retention.ms", "-1y", "-1y"),
+            ("retention.ms", "999999999999y", "999999999999y"),
+            ("retention.bytes", "unlimited", "-1"),
+            ("delete.retention.ms", "unlimited", "9223372036854775807"),
+            ("compression.type", "unlimited", "unlimited"),
             ("log.retention.hours", "7d", "168"),
             ("segment.bytes", "1g", "1073741824"),
             ("segment.bytes", "512 MiB", "536870912"),
@@ -147,6 +194,42 @@ mod tests {
                 Ok(expected),
                 "{name}={value}"
             );
+        }
+    }
+
+    #[test]
+    fn every_formatted_value_is_read_back() {
+        let powers = (0..63).map(|bits| 1_i64 << bits);
+        let numbers = powers
+            .flat_map(|power| [power - 1, power, power.saturating_mul(3)])
+            .chain([-2, -1, 1000, 60_000, DAY_MS, 90_061_001, i64::MAX - 1]);
+
+        for number in numbers {
+            for name in [
+                "retention.ms",
+                "retention.bytes",
+                "local.retention.ms",
+                "delete.retention.ms",
+                "max.compaction.lag.ms",
+                "segment.bytes",
+                "flush.messages",
+            ] {
+                let text = number.to_string();
+                let printed = format_with_unit(name, &text).unwrap_or(text);
+
+                // A retention has two spellings of no limit.
+                let is_retention = name.starts_with("retention.") || name.starts_with("local.");
+                let expected = if number == i64::MAX && is_retention {
+                    -1
+                } else {
+                    number
+                };
+                assert_eq!(
+                    resolve(name, &printed),
+                    Ok(expected.to_string()),
+                    "{name}: {printed}"
+                );
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 
 use ottla_client::ClientError;
 use ottla_client::admin::Results;
-use ottla_client::conn::AuthenticationError;
+use ottla_client::conn::{AuthenticationError, RequestError};
 use ottla_client::consumer::ConsumerError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -82,6 +82,12 @@ pub fn exception(error: &ClientError) -> String {
             error.code.exception(),
             error.message()
         ),
+        _ if error.is_unsupported_version() => {
+            format!("{}: {error}", class_name(ErrorCode::UnsupportedVersion))
+        }
+        ClientError::Request(RequestError::Guarded { .. } | RequestError::Decode { .. }) => {
+            format!("org.apache.kafka.common.KafkaException: {error}")
+        }
         other => format!("org.apache.kafka.common.errors.TimeoutException: {other}"),
     }
 }
@@ -121,6 +127,7 @@ pub fn from_client_error(error: &ClientError) -> Option<String> {
         )),
         _ if error.authentication().is_some() => Some(exception(error)),
         _ if error.is_unsupported_version() => Some(class_name(ErrorCode::UnsupportedVersion)),
+        ClientError::Request(RequestError::Guarded { .. } | RequestError::Decode { .. }) => None,
         ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),
         ClientError::Connect(failures) if has_no_address(failures) => {
             Some(CONFIG_EXCEPTION.to_owned())

@@ -194,7 +194,8 @@ pub async fn unlisted_topic_error(
     kafkas_words: bool,
 ) -> Failure {
     if !kafkas_words && is_hidden(admin, name).await {
-        return Failure::new(format!("not authorized to access topic '{name}'"));
+        return Failure::new(format!("not authorized to access topic '{name}'"))
+            .advise("this user lacks Describe on it");
     }
     not_found_error(name, all, kafkas_words)
 }

@@ -195,6 +195,7 @@ pub mod internal {
     pub use crate::dispatch::dispatch;
     pub use ottla_admin_tools::data_loss::data_loss_warning;
     pub use ottla_admin_tools::moves::balancer_status::balancer_status;
+    pub use ottla_admin_tools::repartitioning::{PartitionIncrease, repartition_warnings};
     pub use ottla_admin_tools::tiered::tier_sizes;
     pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
     pub use ottla_admin_tools::units::resolve as resolve_unit;

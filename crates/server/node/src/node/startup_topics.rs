@@ -23,13 +23,39 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const WARNING_INTERVAL_MS: u64 = 30_000;
 
+/// Lowers replication factors and minimum ISRs to 1, so that a production file works on a laptop.
+fn fit_to_one_broker(batches: &mut [Vec<CreatableTopic>]) {
+    let mut lowered = Vec::new();
+    for topic in batches.iter_mut().flatten() {
+        let mut is_lowered = topic.replication_factor > 1;
+        topic.replication_factor = topic.replication_factor.min(1);
+
+        for config in &mut topic.configs {
+            if config.name == "min.insync.replicas" && config.value.as_deref() != Some("1") {
+                config.value = Some("1".to_owned());
+                is_lowered = true;
+            }
+        }
+        lowered.extend(is_lowered.then_some(&topic.name));
+    }
+
+    if let Some(first) = lowered.first() {
+        warn!(
+            "--topics: this cluster has one broker, so the replication factor and \
+             min.insync.replicas are lowered to 1 for {} of the topics, such as '{first}'",
+            lowered.len()
+        );
+    }
+}
+
 #[derive(Default)]
 pub(super) struct StartupTopics {
     batches: Vec<Vec<CreatableTopic>>,
 }
 
 impl StartupTopics {
-    /// `brokers` is the size of the cluster, if the command line determines it.
+    /// `brokers` is the size of the cluster, if the command line determines it. Brokers that have
+    /// registered so far prove nothing, because others may still be starting.
     pub(super) fn read(
         read: ReadTopics,
         path: Option<&Path>,
@@ -39,7 +65,11 @@ impl StartupTopics {
         let Some(path) = path else {
             return Ok(StartupTopics::default());
         };
-        let batches = read(path, partitions).map_err(anyhow::Error::msg)?;
+        let mut batches = read(path, partitions).map_err(anyhow::Error::msg)?;
+        if brokers == Some(1) {
+            fit_to_one_broker(&mut batches);
+        }
+
         if let Some(brokers) = brokers
             && let Some(topic) = batches
                 .iter()

@@ -91,8 +91,11 @@ pub(super) async fn alter(
         false => BTreeMap::new(),
     };
     let ops = to_alter_ops(&changes);
-    if request.asks && !data_loss::confirm(session, admin, &resources, &ops).await? {
-        return Ok(Exit::FAILURE);
+    if request.asks {
+        let at_risk = data_loss::warn_of_changes(session, admin, &resources, &ops).await?;
+        if !data_loss::confirm(session, at_risk)? {
+            return Ok(Exit::FAILURE);
+        }
     }
     let alterations = resources
         .iter()

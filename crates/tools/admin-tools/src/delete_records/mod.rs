@@ -46,7 +46,7 @@ fn command() -> Command {
     .long_about(
         "Delete the oldest records of partitions by advancing their log start offset. The topic, \
          its configs and the committed offsets of consumer groups are kept. This cannot be undone, \
-         and requires a cleanup.policy that includes 'delete'.\n\n\
+         and does not work on a compacted topic; see 'ottla topics purge --help'.\n\n\
          Select records with --topic and one of --before-offset, --before-time or --all, or with \
          Apache Kafka's --offset-json-file. Nothing is deleted if any part of the request is \
          invalid. In scripts, --topic requires --yes.",
@@ -278,19 +278,33 @@ async fn delete(
         return Err(error.clone().into());
     }
     let failure = Failure::new(format!("{failed} of {} partitions failed", results.len()));
-    let is_forbidden = results.values().any(|result| {
-        result
-            .as_ref()
-            .is_err_and(|error| error.code() == Some(ErrorCode::PolicyViolation))
-    });
-    let advice = match is_forbidden {
-        true => {
-            "check that the topic does not match topic.policy.protected.pattern, and that its \
-             cleanup.policy includes delete"
-        }
-        false => "run the command again to retry them",
-    };
+    let advice = results
+        .values()
+        .find_map(|result| permanent_cause(result.as_ref().err()?))
+        .unwrap_or_else(|| "run the command again to retry them".to_owned());
     Ok(session.report(&failure.advise(advice).into()))
+}
+
+/// Explains an error that a retry cannot resolve.
+fn permanent_cause(error: &ClientError) -> Option<String> {
+    if error.is_unsupported_version() {
+        let cause = "this cluster lacks the DeleteRecords API, so only retention deletes records";
+        return Some(cause.to_owned());
+    }
+
+    let cause = match error.code()? {
+        ErrorCode::TopicAuthorizationFailed => {
+            "this user lacks Delete on the topic; ask an administrator to grant it"
+        }
+        ErrorCode::PolicyViolation => {
+            "the topic matches topic.policy.protected.pattern, or is compacted; see 'ottla topics \
+             purge --help'"
+        }
+        ErrorCode::InvalidTopicException => "brokers do not purge their internal topics",
+        code if code.is_retriable() => return None,
+        _ => return Some(error.to_string()),
+    };
+    Some(cause.to_owned())
 }
 
 fn plan_table(rows: &[PlannedDeletion]) -> Table {

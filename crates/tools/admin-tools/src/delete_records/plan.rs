@@ -7,11 +7,21 @@ use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request::{Cutoff, END_OFFSET, Request};
+use crate::config_values::{topic_overrides, values};
+
+/// The configs with which brokers accept a deletion in a compacted topic. The policy alone would
+/// also enable retention, which deletes the old records of every partition.
+const DELETABLE: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact,delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PlannedDeletion {
@@ -184,30 +194,46 @@ async fn compacted_topic_errors(admin: &Admin, rows: &[PlannedDeletion]) -> Vec<
     if resources.is_empty() {
         return Vec::new();
     }
+
+    let keys = DELETABLE.map(|(name, _)| name.to_owned());
     let configs = admin
-        .describe_configs(
-            &resources,
-            Some(&["cleanup.policy".to_owned()]),
-            false,
-            false,
-        )
+        .describe_configs(&resources, Some(&keys), false, false)
         .await;
-    let policy = |entries: &Vec<ConfigEntry>| {
-        entries
-            .iter()
-            .find(|entry| entry.name == "cleanup.policy")
-            .and_then(|entry| entry.value.clone())
+
+    configs
+        .into_iter()
+        .filter_map(|(topic, entries)| compacted_topic_error(&topic.name, &entries.ok()?))
+        .collect()
+}
+
+/// Returns an error if the topic is only compacted, with the commands that allow the deletion and
+/// that restore its overrides. Each changes all configs at once, so retention never takes effect.
+fn compacted_topic_error(topic: &str, entries: &[ConfigEntry]) -> Option<Failure> {
+    let policy = values(entries).remove("cleanup.policy")?;
+    if policy.contains("delete") || !policy.contains("compact") {
+        return None;
+    }
+
+    // A name that begins with a hyphen would be read as a flag.
+    let flag = if topic.starts_with('-') {
+        "--topic="
+    } else {
+        ""
     };
-    let only_compacted = configs.into_iter().filter(|(_, entries)| {
-        let policy = entries.as_ref().ok().and_then(policy);
-        policy.is_some_and(|policy| !policy.split(',').any(|policy| policy.trim() == "delete"))
-    });
-    let failure = |(topic, _): (ConfigResource, _)| {
-        Failure::new(format!(
-            "topic '{}' is compacted, so its records cannot be deleted",
-            topic.name
-        ))
-        .advise("first set cleanup.policy=compact,delete, which also enables retention")
-    };
-    only_compacted.map(failure).collect()
+    let mut allow = format!("ottla topics alter {flag}{}", shell_word(topic));
+    let mut restore = allow.clone();
+
+    let overrides = topic_overrides(entries);
+    for (name, value) in DELETABLE {
+        allow += &format!(" -c {name}={value}");
+        restore += &match overrides.get(name) {
+            Some(old) => format!(" -c {name}={}", shell_word(old)),
+            None => format!(" --delete-config {name}"),
+        };
+    }
+
+    let failure = Failure::new(format!(
+        "topic '{topic}' is compacted, so its records cannot be deleted"
+    ));
+    Some(failure.advise(format!("first run '{allow}', and afterwards '{restore}'")))
 }

@@ -19,6 +19,7 @@ use serde_json::json;
 use super::explain::explain;
 use super::{Mode, Request, configs, select_topics};
 use crate::data_loss;
+use crate::repartitioning::{PartitionIncrease, repartition_warnings};
 
 /// Kafka's warning about topic names that may collide in metric names.
 const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period \
@@ -141,10 +142,8 @@ pub(super) async fn alter(
         }
     }
 
-    let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
-    if request.confirms_data_loss
-        && !data_loss::confirm(session, admin, &topics, &configs::changes(request)).await?
-    {
+    let at_risk = warn_of_data_loss(session, request, admin, names).await?;
+    if !request.dry_run && !data_loss::confirm(session, at_risk)? {
         return Ok(Exit::FAILURE);
     }
 
@@ -158,6 +157,42 @@ pub(super) async fn alter(
     }
 
     outcome.finish(session)
+}
+
+/// Prints the warnings about an `--alter`, and returns the topics to ask about.
+async fn warn_of_data_loss(
+    session: &mut Session,
+    request: &Request,
+    admin: &Admin,
+    names: &[String],
+) -> anyhow::Result<Vec<String>> {
+    let mut at_risk = Vec::new();
+    if request.confirms_data_loss {
+        let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
+        let changes = configs::changes(request);
+        at_risk = data_loss::warn_of_changes(session, admin, &topics, &changes).await?;
+    }
+
+    if let (Some(total_count), Mode::Native) = (request.partitions, request.mode) {
+        let policy = request.configs.get("cleanup.policy").map(String::as_str);
+        let increases: Vec<PartitionIncrease> = names
+            .iter()
+            .map(|topic| PartitionIncrease {
+                topic,
+                total_count,
+                policy,
+            })
+            .collect();
+
+        for (name, warning) in repartition_warnings(admin, &increases).await {
+            session.warn(warning);
+            let topic = format!("topic '{name}'");
+            if !at_risk.contains(&topic) {
+                at_risk.push(topic);
+            }
+        }
+    }
+    Ok(at_risk)
 }
 
 /// Raises the topics' number of partitions to `total_count`, and waits until the brokers know it.
@@ -219,7 +254,7 @@ fn report_partitions(
 
         let text = if request.dry_run {
             Some(format!("Topic {name} can have {total_count} partitions."))
-        } else if session.terminals.stdout {
+        } else if session.terminals.stdout && request.mode == Mode::Native {
             Some(format!("Topic {name} now has {total_count} partitions."))
         } else {
             // Print nothing when piped, to match Kafka's tool.

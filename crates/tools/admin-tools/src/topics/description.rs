@@ -25,9 +25,9 @@ pub(super) struct TopicDescription {
     topic_id: Option<String>,
     pub(super) partition_count: usize,
     pub(super) replication_factor: usize,
-    /// Configs that differ from the default, in the broker's order.
+    /// Configs that differ from the default, in the broker's order. `None` if they are unreadable.
     #[serde(serialize_with = "as_map")]
-    pub(super) configs: Vec<(String, String)>,
+    pub(super) configs: Option<Vec<(String, String)>>,
     #[serde(skip)]
     min_insync_replicas: usize,
     #[serde(skip)]
@@ -60,13 +60,12 @@ pub(super) struct Reassignment {
 }
 
 fn as_map<S: serde::Serializer>(
-    pairs: &[(String, String)],
+    pairs: &Option<Vec<(String, String)>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     pairs
-        .iter()
-        .map(|(key, value)| (key, value))
-        .collect_map()
+        .as_ref()
+        .map(|pairs| pairs.iter().map(|(key, value)| (key, value)).collect_map())
         .serialize(serializer)
 }
 
@@ -74,20 +73,23 @@ impl TopicDescription {
     /// Combines a topic with its configs, and takes its partitions' entries from `reassignments`.
     pub(super) fn new(
         topic: admin::TopicDescription,
-        entries: Vec<ConfigEntry>,
+        entries: Option<Vec<ConfigEntry>>,
         reassignments: &mut BTreeMap<TopicPartition, Reassignment>,
     ) -> TopicDescription {
         let min_insync_replicas = entries
             .iter()
+            .flatten()
             .find(|entry| entry.name == MIN_INSYNC_REPLICAS)
             .and_then(|entry| entry.value.as_deref()?.parse().ok())
             .unwrap_or(1);
-        let configs = entries
-            .into_iter()
-            .filter(|entry| !entry.is_default())
-            // Kafka's tool prints "null" for a sensitive value.
-            .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned())))
-            .collect();
+        let configs = entries.map(|entries| {
+            entries
+                .into_iter()
+                .filter(|entry| !entry.is_default())
+                // Kafka's tool prints "null" for a sensitive value.
+                .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned())))
+                .collect()
+        });
 
         let partitions: Vec<PartitionDescription> = topic
             .partitions
@@ -178,7 +180,7 @@ pub(super) fn filter(
         .filter_map(|mut topic| {
             if filters.overrides {
                 topic.partitions.clear();
-                return (!topic.configs.is_empty()).then_some(topic);
+                return (!topic.configs.as_ref()?.is_empty()).then_some(topic);
             }
 
             let min_insync_replicas = topic.min_insync_replicas;
@@ -238,6 +240,7 @@ pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> St
             let configs: Vec<String> = topic
                 .configs
                 .iter()
+                .flatten()
                 .map(|(key, value)| format!("{key}={value}"))
                 .collect();
 
@@ -296,7 +299,7 @@ pub(super) fn format_table(
         }
 
         let _ = writeln!(drawn, "{}", heading(topic, width, color));
-        for (key, value) in &topic.configs {
+        for (key, value) in topic.configs.iter().flatten() {
             let _ = writeln!(drawn, "  {key}={}", printable(value));
         }
         if topic.partitions.is_empty() {
@@ -425,10 +428,10 @@ mod tests {
             topic_id: Some("abc".into()),
             partition_count: 3,
             replication_factor: 2,
-            configs: vec![
+            configs: Some(vec![
                 ("min.insync.replicas".into(), "2".into()),
                 ("a".into(), "b".into()),
-            ],
+            ]),
             min_insync_replicas: 2,
             stats: None,
             partitions: vec![

@@ -1,4 +1,4 @@
-//! Adds advice to errors about rejected topic creations and unknown configs.
+//! Adds advice to errors about rejected topic creations, and unknown or unreadable configs.
 
 use ottla_cli::exit::Failure;
 use ottla_client::ClientError;
@@ -63,6 +63,20 @@ async fn replication_advice(request: &Request, admin: &Admin) -> Option<String> 
     } else {
         format!("there are {brokers} brokers: use --replication-factor {brokers} or less")
     })
+}
+
+/// Returns the error for a topic whose configs cannot be read. It names a missing permission.
+pub(super) fn unreadable_configs(topic: &str, error: &ClientError) -> Failure {
+    let cause = if error.is(ErrorCode::TopicAuthorizationFailed) {
+        "this user lacks DescribeConfigs on it".to_owned()
+    } else {
+        error.to_string()
+    };
+
+    Failure::new(format!(
+        "cannot read the configs of topic '{topic}': {cause}"
+    ))
+    .caused_by(error)
 }
 
 /// Suggests a similar name for an unknown topic config.

@@ -193,6 +193,10 @@ impl Filters {
     fn has_partition_filter(&self) -> bool {
         self.under_replicated || self.unavailable || self.under_min_isr || self.at_min_isr
     }
+
+    fn depends_on_configs(&self) -> bool {
+        self.under_min_isr || self.at_min_isr || self.overrides
+    }
 }
 
 /// Whether `KAFKA_CLI_COMPAT` is set. The methods are the messages and timeouts that depend on it.

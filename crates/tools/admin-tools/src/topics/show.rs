@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use ottla_cli::exit::Exit;
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{self, Admin, ConfigEntry, ConfigResource, Results};
@@ -14,7 +14,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::description::{self, TopicDescription};
-use super::{Request, select_topics, stats};
+use super::explain::unreadable_configs;
+use super::{Mode, Request, select_topics, stats};
 use crate::units;
 
 #[derive(Clone, Debug, Serialize)]
@@ -116,6 +117,8 @@ struct Report {
     topics: Vec<TopicDescription>,
     /// Whether statistics were left out because there are too many topics.
     omits_stats: bool,
+    /// An error for each topic that is shown without its configs.
+    omitted_configs: Vec<Failure>,
     exit: Exit,
 }
 
@@ -181,17 +184,39 @@ async fn gather_report(
             .await;
     }
 
+    // Scripts rely on `kafka-topics` to fail without the configs, as Kafka's tool does.
+    let needs_configs = filters.depends_on_configs() || session.program().starts_with("kafka-");
+
     let mut topics = Vec::new();
+    let mut omitted_configs = Vec::new();
     for topic in fetched.topics {
-        let entries = fetched
+        let described = fetched
             .configs
             .remove(&ConfigResource::topic(&topic.name))
-            .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))?;
+            .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
+
+        let entries = match described {
+            Ok(entries) => Some(entries),
+            Err(error) => {
+                let is_refused =
+                    error.is(ErrorCode::TopicAuthorizationFailed) || error.is_unsupported_version();
+                if !is_refused || request.mode == Mode::Compat {
+                    return Err(error.into());
+                }
+
+                let failure = unreadable_configs(&topic.name, &error);
+                if needs_configs {
+                    return Err(failure.into());
+                }
+                omitted_configs.push(failure);
+                None
+            }
+        };
 
         let mut topic = TopicDescription::new(topic, entries, &mut reassignments);
         topic.stats = stats.remove(&topic.topic);
         if is_interactive {
-            for (name, value) in &mut topic.configs {
+            for (name, value) in topic.configs.iter_mut().flatten() {
                 let readable = units::format_with_unit(name, value);
                 value.extend(readable.map(|readable| format!(" ({readable})")));
             }
@@ -202,6 +227,7 @@ async fn gather_report(
     Ok(Report {
         topics: description::filter(topics, filters, &live_brokers),
         omits_stats: wants_stats && has_too_many,
+        omitted_configs,
         exit: fetched.exit,
     })
 }
@@ -281,6 +307,15 @@ fn print_report(session: &mut Session, report: Report, request: &Request) -> any
             session.out.write_all(text.as_bytes())?;
         }
         Format::Json => print_json(session, &report.topics)?,
+    }
+
+    if let Some((first, others)) = report.omitted_configs.split_first() {
+        session.out.flush()?;
+        let others = match others.len() {
+            0 => String::new(),
+            count => format!(" (likewise for {count} more)"),
+        };
+        session.warn(format_args!("{first}{others}"));
     }
 
     if report.omits_stats && !session.quiet() {

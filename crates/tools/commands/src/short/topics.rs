@@ -169,7 +169,7 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
     operands: &[Operand {
         names: OperandKind::File,
         usage: "FILE",
-        help: "Topics file, or - for standard input",
+        help: "Topics file, a directory of them, or - for standard input",
     }],
     tool: &ottla_admin_tools::topics::declarative::apply::TOOL,
     letters: &[('f', "file")],
@@ -183,7 +183,7 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
             let file = args.operand("FILE")?;
             args.add("file", file);
         }
-        args.end("apply one file at a time")
+        args.end("to apply several files, name their directory")
     },
     ..EXPORT
 };

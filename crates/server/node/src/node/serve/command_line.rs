@@ -116,8 +116,10 @@ pub fn command() -> Command {
                 .value_name("FILE")
                 .help("Create missing topics from a YAML or JSON file")
                 .long_help(
-                    "Create the missing topics of a YAML or JSON file at startup. Existing topics \
-                     are not changed. See 'ottla topics apply --help' for the file format",
+                    "Create the missing topics of a YAML or JSON file, or a directory of them, at \
+                     startup. Existing topics are not changed. A single node lowers replication \
+                     factors and min.insync.replicas to 1. See 'ottla topics apply --help' for \
+                     the file format",
                 )
                 .value_parser(value_parser!(PathBuf))
                 .value_hint(ValueHint::FilePath),

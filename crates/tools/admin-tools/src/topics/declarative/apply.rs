@@ -3,8 +3,8 @@
 //! Invariant: nothing is changed unless the cluster has validated the whole plan.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Write};
+use std::path::Path;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag};
@@ -21,6 +21,8 @@ use super::file::{self, TopicSpec};
 use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
 use crate::counts::pluralize;
+use crate::data_loss;
+use crate::repartitioning::{PartitionIncrease, repartition_warnings};
 use crate::topics::explain::similar_config;
 
 pub const TOOL: Tool = Tool {
@@ -34,9 +36,13 @@ const EXIT_UNKNOWN: Exit = Exit(3);
 
 fn command() -> Command {
     let command = args::command("apply", "Apply a topics file").args([
-        args::file("file", "Topics file, instead of the FILE argument"),
+        args::file(
+            "file",
+            "Topics file or directory, instead of the FILE argument",
+        ),
         flag("execute", "Apply the changes").long_help(
-            "Apply the changes. Those that may delete records also need --yes or a confirmation",
+            "Apply the changes. Those that may delete records, or add partitions to a service's \
+             own topic, also need --yes or a confirmation",
         ),
         flag("check", "Exit with 1 if the cluster differs from the file").long_help(
             "Report drift: exit with 0 if the cluster matches the file, 1 if it differs, and 3 if \
@@ -50,12 +56,9 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.conflict("execute", &["check", "dry-run"])?;
 
-    let (path, specs) = match options.value("file")?.unwrap_or_default() {
-        "-" => (
-            "standard input",
-            file::read("standard input", Ok(io::stdin())),
-        ),
-        path => (path, file::read(path, File::open(path))),
+    let specs = match options.value("file")?.unwrap_or_default() {
+        "-" => file::read_stdin(),
+        path => file::read(Path::new(path)),
     };
 
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
@@ -63,7 +66,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             session,
             options,
             "describeTopics",
-            async |session, admin| apply(session, options, admin, path, &specs).await,
+            async |session, admin| apply(session, options, admin, &specs).await,
         )
     });
 
@@ -80,7 +83,6 @@ async fn apply(
     session: &mut Session,
     options: &Options,
     admin: &Admin,
-    path: &str,
     specs: &[TopicSpec],
 ) -> anyhow::Result<Exit> {
     let names: Vec<String> = specs.iter().map(|spec| spec.name.clone()).collect();
@@ -122,20 +124,20 @@ async fn apply(
     let mut executed = false;
     let result = async {
         if options.has("check") || plan.is_empty() {
-            record_errors(session, path, &mut plan, &BTreeMap::new());
+            record_errors(session, &mut plan, &BTreeMap::new());
             return anyhow::Ok(plan.is_empty());
         }
 
         let errors = session
             .with_progress("Validating", requests::send(admin, &plan, true))
             .await?;
-        if record_errors(session, path, &mut plan, &errors) > 0 {
+        if record_errors(session, &mut plan, &errors) > 0 {
             return Err(Failure::new("nothing was changed")
                 .advise("fix the errors above and run it again")
                 .into());
         }
 
-        if !confirm(session, options, &plan)? {
+        if !confirm(session, options, admin, &plan).await? {
             // A preview is a success, but a declined prompt is not.
             return Ok(!options.has("execute"));
         }
@@ -143,7 +145,7 @@ async fn apply(
         let errors = session
             .with_progress("Applying", requests::send(admin, &plan, false))
             .await?;
-        let failed = record_errors(session, path, &mut plan, &errors);
+        let failed = record_errors(session, &mut plan, &errors);
         requests::committed_changes(&plan)
             .wait_for_brokers(session, admin)
             .await;
@@ -181,17 +183,34 @@ async fn apply(
     })
 }
 
-/// Returns whether to execute a valid plan.
-fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> anyhow::Result<bool> {
+/// Prints the warnings about a valid plan, and returns whether to execute it.
+async fn confirm(
+    session: &mut Session,
+    options: &Options,
+    admin: &Admin,
+    plan: &[TopicChange<'_>],
+) -> anyhow::Result<bool> {
+    let increases: Vec<PartitionIncrease> = plan
+        .iter()
+        .filter_map(TopicChange::partition_increase)
+        .collect();
+    let warnings = repartition_warnings(admin, &increases).await;
+    for warning in warnings.values() {
+        session.warn(warning);
+    }
+
+    let growing: Vec<String> = increases.iter().map(|it| it.topic.to_owned()).collect();
+    let affects_service = data_loss::warn_internal_topics(session, admin, &growing).await?;
     let destructive: Vec<&str> = plan
         .iter()
         .filter(|change| change.drops_records())
         .map(|change| change.topic)
         .collect();
+    let needs_yes = affects_service || !destructive.is_empty();
 
     if !options.has("execute") {
         if !session.quiet() {
-            let yes = if destructive.is_empty() { "" } else { " --yes" };
+            let yes = if needs_yes { " --yes" } else { "" };
             session.warn(format_args!(
                 "this is a preview; add --execute{yes} to apply it"
             ));
@@ -199,17 +218,18 @@ fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> an
         return Ok(false);
     }
 
-    if destructive.is_empty() || options.has("yes") {
+    if options.has("yes") || (!needs_yes && warnings.is_empty()) {
         return Ok(true);
     }
-    session.announce("These topics may lose records", &destructive)?;
-    session.confirm("Apply the changes?", true)
+    if !destructive.is_empty() {
+        session.announce("These topics may lose records", &destructive)?;
+    }
+    session.confirm("Apply the changes?", needs_yes)
 }
 
 /// Reports broker errors and unsupported changes. Returns the number of affected topics.
 fn record_errors(
     session: &mut Session,
-    path: &str,
     plan: &mut [TopicChange],
     errors: &BTreeMap<String, ClientError>,
 ) -> usize {
@@ -247,7 +267,7 @@ fn record_errors(
 
         for (line, failure) in unsupported.chain(rejected) {
             let with_topic = Failure::new(format!("topic '{}': {failure}", spec.name));
-            session.warn(file::with_location(path, line, with_topic));
+            session.warn(file::with_location(&spec.path, line, with_topic));
             change.errors.push(failure.to_string());
         }
     }

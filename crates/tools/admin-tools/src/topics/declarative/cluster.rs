@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::config_values::{Configs, topic_overrides, values};
 use crate::topics::description::{TopicDescription, reassignments};
+use crate::topics::explain::unreadable_configs;
 
 /// Limits the size of a response, which has about 40 configs for each topic.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -63,10 +64,9 @@ pub(super) async fn topics(
             let entries = configs
                 .remove(&resource)
                 .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-            let entries = entries
-                .with_context(|| format!("cannot read the configs of topic '{}'", topic.name))?;
+            let entries = entries.map_err(|error| unreadable_configs(&topic.name, &error))?;
 
-            let topic = TopicDescription::new(topic, Vec::new(), &mut reassignments);
+            let topic = TopicDescription::new(topic, None, &mut reassignments);
             let state = TopicState {
                 name: topic.topic,
                 partitions: topic.partition_count.try_into()?,

@@ -1,10 +1,12 @@
-//! Parses a topics file in YAML or JSON.
+//! Parses a topics file in YAML or JSON, or a directory of them.
 //!
 //! Invariant: every scalar is read as the text that the user wrote, so YAML never turns `010`, `no`
 //! or a topic named `null` into something else.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, File};
 use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ottla_cli::exit::{Failure, excerpt};
@@ -14,14 +16,20 @@ use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
 use crate::units;
 
+/// The maximum size of all files together.
 const MAX_BYTES: usize = 32 << 20;
 /// The maximum number of YAML nodes, applied separately to the file and to alias expansion.
 const MAX_NODES: usize = 4_000_000;
-const SEE_HELP: &str = "see 'ottla topics apply --help' for the file format";
+const SEE_HELP: &str =
+    "see 'ottla topics apply --help' for the file format, or 'ottla topics export' for an example";
+const CONVERT: &str = "if this is another tool's file, apply it with that tool and run 'ottla \
+                       topics export'; otherwise see 'ottla topics apply --help'";
 
 /// The desired state of a topic. A field that is `None` is not managed by the file.
 pub(super) struct TopicSpec {
     pub(super) name: String,
+    /// The file that defines the topic, for error messages.
+    pub(super) path: String,
     pub(super) line: u64,
     pub(super) partitions: Option<i32>,
     pub(super) replication_factor: Option<i16>,
@@ -42,7 +50,7 @@ impl TopicSpec {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawFile {
+struct RawDocument {
     topics: Vec<RawTopic>,
 }
 
@@ -74,27 +82,121 @@ pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure 
     }
 }
 
-/// Reads topic specs from `input`. `path` is used in error messages.
-pub(super) fn read(path: &str, input: io::Result<impl Read>) -> Result<Vec<TopicSpec>, Failure> {
-    let mut bytes = Vec::new();
-    let length = input
-        .and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| Failure::new(format!("cannot read {path}: {error}")))?;
-    if length > MAX_BYTES {
-        return Err(
-            Failure::new(format!("{path} is larger than {} MiB", MAX_BYTES >> 20))
-                .advise("split it into several files"),
-        );
+/// Reads the topics of a file, or of the files in a directory.
+pub(super) fn read(path: &Path) -> Result<Vec<TopicSpec>, Failure> {
+    let name = path.to_string_lossy();
+    let files = if path.is_dir() {
+        topics_files(path).map_err(|error| unreadable(&name, &error))?
+    } else {
+        BTreeSet::from([path.to_owned()])
+    };
+    if files.is_empty() {
+        let failure = Failure::new(format!("{name} has no .yaml, .yml or .json file"));
+        return Err(failure.advise("name the directory that contains the files"));
     }
 
-    parse(path, &text::decode(&bytes))
+    let mut reader = SpecReader::default();
+    for file in files {
+        reader.add(&file.to_string_lossy(), File::open(&file))?;
+    }
+    reader.finish(&name)
 }
 
-fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
-    if text.trim().is_empty() {
-        return Err(Failure::new(format!("{path} is empty")).advise(SEE_HELP));
+pub(super) fn read_stdin() -> Result<Vec<TopicSpec>, Failure> {
+    let mut reader = SpecReader::default();
+    reader.add("standard input", Ok(io::stdin()))?;
+    reader.finish("standard input")
+}
+
+fn unreadable(path: &str, error: &io::Error) -> Failure {
+    Failure::new(format!("cannot read {path}: {error}"))
+}
+
+/// Lists the topics files of a directory in the order of their names.
+///
+/// The extension excludes editors' backups. Hidden entries are their lock files, or the `..data` of
+/// a Kubernetes volume, whose visible files are symbolic links.
+fn topics_files(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let mut files = BTreeSet::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().to_lowercase();
+        let has_extension = [".yaml", ".yml", ".json"]
+            .iter()
+            .any(|extension| name.ends_with(extension));
+
+        // A broken link is kept, so that opening it reports the error.
+        let is_file = fs::metadata(entry.path()).map_or(true, |target| target.is_file());
+        if has_extension && is_file && !name.starts_with('.') {
+            files.insert(entry.path());
+        }
+    }
+    Ok(files)
+}
+
+/// Collects the topics of several files, within limits that apply to their sum.
+#[derive(Default)]
+struct SpecReader {
+    topics: Vec<TopicSpec>,
+    has_document: bool,
+    bytes: usize,
+    /// The number of configs, which aliases can make far larger than the files.
+    configs: usize,
+}
+
+impl SpecReader {
+    fn add(&mut self, path: &str, input: io::Result<impl Read>) -> Result<(), Failure> {
+        let too_large = || {
+            let limit = format!("{} MiB or {MAX_NODES} configs", MAX_BYTES >> 20);
+            Failure::new(format!("{path}: the input is larger than {limit}"))
+                .advise("apply it in parts")
+        };
+
+        let mut bytes = Vec::new();
+        self.bytes += input
+            .and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|error| unreadable(path, &error))?;
+        if self.bytes > MAX_BYTES {
+            return Err(too_large());
+        }
+
+        for document in parse(path, &text::decode(&bytes))? {
+            self.has_document = true;
+            for raw in document.topics {
+                let topic = validate(path, raw)?;
+                self.configs += topic.configs().count();
+                self.topics.push(topic);
+            }
+        }
+        if self.configs > MAX_NODES {
+            return Err(too_large());
+        }
+        Ok(())
     }
 
+    /// Returns the topics, unless there is no input or a topic is defined twice.
+    fn finish(self, path: &str) -> Result<Vec<TopicSpec>, Failure> {
+        if !self.has_document {
+            return Err(Failure::new(format!("{path} is empty")).advise(SEE_HELP));
+        }
+
+        let mut by_name = HashMap::new();
+        for topic in &self.topics {
+            if let Some(first) = by_name.insert(&topic.name, topic) {
+                let message = format!(
+                    "topic '{}' is already defined on line {} of {}",
+                    topic.name, first.line, first.path
+                );
+                let failure = Failure::new(message).advise("keep one definition");
+                return Err(with_location(&topic.path, topic.line, failure));
+            }
+        }
+        Ok(self.topics)
+    }
+}
+
+/// Returns the documents of a file, without the empty ones.
+fn parse(path: &str, text: &str) -> Result<Vec<RawDocument>, Failure> {
     let options = serde_saphyr::options! {
         // JSON quotes all strings, so an unquoted null is never a name.
         null_as_string: !text.trim_start().starts_with('{'),
@@ -103,6 +205,7 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_NODES },
         // Raise the parser's limits, because thousands of topics may share one YAML anchor.
         budget: serde_saphyr::budget! {
+            max_documents: MAX_NODES,
             max_nodes: MAX_NODES,
             max_events: 2 * MAX_NODES,
             max_aliases: MAX_NODES,
@@ -111,8 +214,9 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
         },
     };
 
-    let file: RawFile = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-        let message = excerpt(match &*UserMessageFormatter.format_message(&error) {
+    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+        let reason = UserMessageFormatter.format_message(&error);
+        let message = excerpt(match &*reason {
             "expected mapping start" => {
                 "expected a key, such as 'topics:', 'name: orders' or 'retention.ms: 7d'"
             }
@@ -120,21 +224,15 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
             "expected string scalar" => "expected a single value, such as 7d or \"compact,delete\"",
             other => other,
         });
-        let line = error.location().map_or(1, |location| location.line());
-        with_location(path, line, Failure::new(message).advise(SEE_HELP))
-    })?;
 
-    let mut lines = HashMap::new();
-    let mut topics = Vec::new();
-    for raw in file.topics {
-        let topic = validate(path, raw)?;
-        if let Some(first) = lines.insert(topic.name.clone(), topic.line) {
-            let message = format!("topic '{}' is already defined on line {first}", topic.name);
-            return Err(with_location(path, topic.line, Failure::new(message)));
-        }
-        topics.push(topic);
-    }
-    Ok(topics)
+        // Other tools' files have other keys at the top, or a map of topics as in kafka-gitops.
+        let is_foreign =
+            reason.ends_with("expected `topics`") || reason == "expected sequence start";
+        let advice = if is_foreign { CONVERT } else { SEE_HELP };
+
+        let line = error.location().map_or(1, |location| location.line());
+        with_location(path, line, Failure::new(message).advise(advice))
+    })
 }
 
 fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
@@ -178,6 +276,7 @@ fn validate(path: &str, raw: RawTopic) -> Result<TopicSpec, Failure> {
 
     Ok(TopicSpec {
         name,
+        path: path.to_owned(),
         line,
         partitions: raw
             .partitions

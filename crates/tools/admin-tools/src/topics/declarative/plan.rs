@@ -6,12 +6,14 @@ use std::fmt::Display;
 use ottla_cli::exit::Failure;
 use ottla_cli::output::{Tone, paint, printable};
 use ottla_log::metadata::config;
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::cluster::{TopicState, is_throttle};
 use super::file::TopicSpec;
 use crate::config_values::Configs;
 use crate::data_loss::data_loss_warning;
+use crate::repartitioning::PartitionIncrease;
 use crate::units;
 
 /// How one topic differs from the file. It serializes as an entry of `--output json`.
@@ -26,6 +28,9 @@ pub(super) struct TopicChange<'a> {
     replication_factor: Option<Change<i16>>,
     pub(super) configs: BTreeMap<&'a str, ConfigChange<'a>>,
     pub(super) errors: Vec<String>,
+    /// The `cleanup.policy` after the change, if it is known.
+    #[serde(skip)]
+    policy: Option<&'a str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -66,21 +71,29 @@ pub(super) fn unlisted_overrides<'a>(
     })
 }
 
-/// Compares parsed values rather than strings, because the broker reports `0.50` as `0.5`.
+/// Compares parsed values rather than strings, because the broker reports `0.50` as `0.5`, and two
+/// numbers mean an unlimited retention.
 fn is_same_value(name: &str, left: &str, right: &str) -> bool {
-    let canonical = |value| config::topic().get(name)?.parse(value).ok()?.to_text();
+    let canonical = |value| {
+        let text = config::topic().get(name)?.parse(value).ok()?.to_text()?;
+        Some(units::format_with_unit(name, &text).unwrap_or(text))
+    };
     left == right || canonical(left).is_some_and(|left| Some(left) == canonical(right))
 }
 
-/// Returns whether a config has any effect under a cleanup policy.
-fn applies_to_policy(name: &str, policy: &str) -> bool {
-    match name {
-        "retention.ms" | "retention.bytes" => policy.contains("delete"),
-        "delete.retention.ms" | "min.compaction.lag.ms" | "max.compaction.lag.ms" => {
-            policy.contains("compact")
-        }
-        _ => true,
-    }
+/// Returns the configs of an existing topic after the changes, without those that are unknown.
+fn planned_values<'a>(
+    state: &'a TopicState,
+    changes: &BTreeMap<&'a str, ConfigChange<'a>>,
+) -> BTreeMap<&'a str, &'a str> {
+    let planned = state.effective.iter().filter_map(|(name, current)| {
+        let change = changes.get(name.as_str());
+        let value = change.map_or(Some(current.as_str()), |change| {
+            change.to.or(change.default)
+        });
+        Some((name.as_str(), value?))
+    });
+    planned.collect_map()
 }
 
 fn config_changes<'a>(
@@ -109,30 +122,15 @@ fn config_changes<'a>(
             (None, _) => effective(name),
         };
 
-        let old = from.or(default);
-        let new = to.or(default);
-        let drops_records =
-            state.is_some() && old != new && data_loss_warning(name, old, new).is_some();
-
         changes.insert(
             name.as_str(),
             ConfigChange {
                 from,
                 to,
                 default,
-                drops_records,
+                drops_records: false,
             },
         );
-    }
-
-    // A config deletes no records if the resulting cleanup policy ignores it.
-    let policy = changes
-        .get("cleanup.policy")
-        .map_or(effective("cleanup.policy"), |change| {
-            change.to.or(change.default)
-        });
-    for (name, change) in &mut changes {
-        change.drops_records &= policy.is_none_or(|policy| applies_to_policy(name, policy));
     }
     changes
 }
@@ -162,7 +160,17 @@ impl<'a> TopicChange<'a> {
             state.map(|state| state.replication_factor),
             spec.replication_factor,
         );
-        let configs = config_changes(spec, state, defaults);
+
+        let mut configs = config_changes(spec, state, defaults);
+        let planned = state.map(|state| planned_values(state, &configs));
+        if let Some(planned) = &planned {
+            for (name, change) in &mut configs {
+                let [old, new] = [change.from, change.to].map(|value| value.or(change.default));
+                change.drops_records =
+                    old != new && data_loss_warning(name, old, new, planned).is_some();
+            }
+        }
+
         let action = if state.is_some() {
             Action::Alter
         } else {
@@ -181,6 +189,17 @@ impl<'a> TopicChange<'a> {
             replication_factor,
             configs,
             errors: Vec::new(),
+            policy: planned.and_then(|planned| planned.get("cleanup.policy").copied()),
+        })
+    }
+
+    /// Returns the request for more partitions in an existing topic, if there is one.
+    pub(super) fn partition_increase(&self) -> Option<PartitionIncrease<'a>> {
+        let count = self.partitions?;
+        (count.from? < count.to).then_some(PartitionIncrease {
+            topic: self.topic,
+            total_count: count.to,
+            policy: self.policy,
         })
     }
 

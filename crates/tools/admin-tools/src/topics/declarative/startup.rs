@@ -1,7 +1,6 @@
 //! Reads the file of `ottla serve --topics`. The executable passes this function to the broker,
 //! which does not depend on the tools.
 
-use std::fs::File;
 use std::path::Path;
 
 use ottla_cli::exit::{Failure, excerpt};
@@ -13,14 +12,12 @@ use super::file::{self, TopicSpec};
 use super::requests::{batches, records_to_create};
 use crate::topics::explain::similar_config;
 
-/// Returns the topics of a file, in batches that each fit into one request.
+/// Returns the topics of a file or directory, in batches that each fit into one request.
 pub fn read_topics_file(
     path: &Path,
     default_partitions: i32,
 ) -> Result<Vec<Vec<CreatableTopic>>, String> {
-    let name = path.to_string_lossy();
-    let specs = file::read(&name, File::open(path))
-        .and_then(|specs| check_configs(&name, &specs).map(|()| specs));
+    let specs = file::read(path).and_then(|specs| check_configs(&specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
 
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
@@ -31,8 +28,12 @@ pub fn read_topics_file(
 }
 
 /// Validates configs locally. `apply` leaves this to the cluster, which may know newer configs.
-fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
-    for (name, spec) in specs.iter().flat_map(TopicSpec::configs) {
+fn check_configs(specs: &[TopicSpec]) -> Result<(), Failure> {
+    let configs = specs
+        .iter()
+        .flat_map(|topic| topic.configs().map(move |config| (topic, config)));
+
+    for (topic, (name, spec)) in configs {
         let parsed = config::topic()
             .get(name)
             .map(|definition| definition.parse(&spec.value));
@@ -45,7 +46,7 @@ fn check_configs(path: &str, specs: &[TopicSpec]) -> Result<(), Failure> {
             },
         };
 
-        return Err(file::with_location(path, spec.line, failure));
+        return Err(file::with_location(&topic.path, spec.line, failure));
     }
     Ok(())
 }

@@ -53,7 +53,7 @@ impl Source {
         match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) => format!("topic '{topic}' does not exist"),
             Some(ErrorCode::TopicAuthorizationFailed) => {
-                format!("the ACLs do not let you read topic '{topic}'")
+                format!("the ACLs do not let you read topic '{topic}'; that needs Read on it")
             }
             _ => error.to_string(),
         }
