@@ -74,6 +74,7 @@ mod suggested_commands;
 mod terminal;
 mod test_data;
 mod topic_policy;
+mod topic_safeguards;
 mod topics;
 mod topics_file;
 mod transactional_message_copier;
