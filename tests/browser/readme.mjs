@@ -1,4 +1,4 @@
-// Makes the README's screenshot: a shop's traffic runs until the console calls one group stalled.
+// Makes the README's screenshot: a shop's traffic runs until the console reports one group's unchanged offset.
 
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -37,7 +37,7 @@ for (let second = 1; second <= SECONDS; second++) {
   }
   await sleep(Math.max(0, began + second * 1000 - Date.now()));
 }
-await visitor.sees('1 group stalled');
+await visitor.sees('billing: offset unchanged');
 await visitor.page.setViewportSize({ width: 1280, height: 810 });
 await sleep(500);
 await visitor.page.screenshot({ path: join(ROOT, 'docs/images/console.png') });

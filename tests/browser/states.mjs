@@ -168,7 +168,8 @@ export const stateSteps = {
     const large = { start: '1234567890', end: '2345678901', bytes: 987e6, remoteBytes: 987e9, pending: '123456' };
     await edited('topic', (it) => ({ topic: { ...it.topic, isTiered: true }, partitions: it.partitions.map((one) => ({ ...one, ...large })) }));
     await edited('group', ({ group }) => ({
-      group: { ...group, isStalled: true, status: 'stalled', label: 'Stalled' }, notes: [{ severity: 'problem', message: 'This group is stalled.', advice: '' }],
+      group: { ...group, isStalled: true, status: 'stalled', label: 'Stalled', idle: 'offset unchanged for 4m 0s' },
+      notes: [{ severity: 'info', message: 'Its offset in orders-0 has been unchanged for 4m 0s, with records to read.', advice: '' }],
     }));
     await visitor.refused(async () => {
       await visitor.open('transactions');
@@ -181,7 +182,8 @@ export const stateSteps = {
       await visitor.look('tiered-partitions');
       assert.ok(await page.locator('.table').evaluate((it) => it.scrollWidth <= it.clientWidth), 'the table fits the page');
       await visitor.open('groups/billing');
-      await visitor.sees('This group is stalled', 'The oldest unread record');
+      await visitor.sees('offset unchanged for 4m 0s', 'Its offset in orders-0', 'The oldest unread record');
+      assert.equal(await page.locator('main .problem').count(), 0, 'nothing is red');
       await page.locator('canvas').first().waitFor();
       await visitor.look('stalled');
     }).finally(() => page.unrouteAll({ behavior: 'wait' }));

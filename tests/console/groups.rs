@@ -60,8 +60,41 @@ fn the_first_page_load_does_not_rule_out_stalled_groups() {
     assert!(
         overview["checks"][8]["notChecked"]
             .to_string()
-            .contains("1 group with lag may be stalled"),
+            .contains("No commit has been seen yet from 1 group"),
         "{overview}"
+    );
+}
+
+#[test]
+fn a_group_is_not_ok_while_records_arrive_and_it_has_never_committed() {
+    let serve = Process::serve(&["--ephemeral", "--with", "all"]);
+    let browser = Browser::open(&serve, None);
+    browser.change("topic/create", json!({"topic": "t", "partitions": 1}));
+    let _member = Process::start(&mut ottla(&[
+        "consume",
+        "t",
+        "--follow",
+        "--group=g",
+        "--command-property=enable.auto.commit=false",
+        "--bootstrap-server",
+        &serve.broker(),
+    ]));
+    let check = || browser.ask("overview", json!({}))["checks"][8].clone();
+    eventually("it has the partition, and nothing to commit", || {
+        let group = browser.post("group", &json!({"group": "g"})).json();
+        (group["offsets"][0]["member"].is_string() && check()["status"] == "ok").then_some(())
+    });
+
+    browser.change(
+        "records/import",
+        json!({"topic": "t", "lines": "{\"value\":\"v\"}\n"}),
+    );
+    let check = eventually("the record is noticed", || {
+        Some(check()).filter(|it| it["status"] != "ok")
+    });
+    assert!(
+        check["notChecked"].to_string().contains("No commit"),
+        "{check}"
     );
 }
 

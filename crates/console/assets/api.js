@@ -434,7 +434,8 @@ export const exportRecords = async (request, signal) => {
  * @property {number|null} catchUpSeconds Null unless the lag shrinks.
  * @property {number|null} rate Records per second that it reads.
  * @property {'caught-up'|'active'|'blocked'|'stalled'|'stopped'|'inactive'|'unknown'} status As in `ottla lag`.
- * @property {string} label The state to show: `state`, or Running, Blocked, Stalled or Stopped.
+ * @property {string} label `state`, or Running, Blocked, Stalled or Stopped.
+ * @property {string|null} idle What to show instead of `label`, such as "no members for 4m 0s".
  * @property {boolean} isStalled
  * @property {boolean} keepsUp
  * @property {number[]} trend Up to 30 recent lags, the oldest first.

@@ -2,6 +2,13 @@
 
 use ottla::client::{Admin, ClientConfig, ClientKind, TopicPartition};
 use ottla::protocol::api_key::ApiKey;
+use ottla::protocol::messages::describe_groups_response::DescribedGroup;
+use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla::protocol::messages::{
+    DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+    JoinGroupRequest, ListGroupsRequest, MetadataRequest, SyncGroupRequest,
+};
 use serde_json::{Value, json};
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -11,8 +18,9 @@ use test_support::wait::wait_until_async;
 #[cfg(target_os = "linux")]
 use super::screen::Screen;
 use super::terminal::on_terminal;
-use super::{call_at, produce, run_ok};
-use crate::client::proxy::{Proxy, ProxyMode};
+use super::{assert_fails, call_at, produce, run_ok};
+use crate::client::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
+use crate::client::proxy::{Proxy, ProxyMode, RecordedRequest};
 
 async fn admin(broker: &Broker) -> Admin {
     Admin::connect(
@@ -41,6 +49,55 @@ async fn start_with_lagging_group() -> (Broker, Admin) {
     let admin = admin(&broker).await;
     commit(&admin, "g", "t", 2).await;
     (broker, admin)
+}
+
+/// Joins a group as its only member, which has these partitions of a topic and commits nothing.
+fn join(broker: &Broker, group: &str, topic: &str, partitions: &[i32]) {
+    let name = [&(topic.len() as i16).to_be_bytes(), topic.as_bytes()].concat();
+    let (one_topic, no_user_data) = (b"\0\0\0\0\0\x01".as_slice(), [0xff; 4].as_slice());
+    let numbers: Vec<u8> = [partitions.len() as i32]
+        .iter()
+        .chain(partitions)
+        .flat_map(|number| number.to_be_bytes())
+        .collect();
+
+    let mut member = broker.connect();
+    let request = JoinGroupRequest {
+        group_id: group.to_owned(),
+        session_timeout_ms: 600_000,
+        rebalance_timeout_ms: 30_000,
+        protocol_type: "consumer".to_owned(),
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".to_owned(),
+            metadata: [one_topic, &name, no_user_data].concat().into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let joined = member.call(&request, 3);
+
+    let sync = SyncGroupRequest {
+        group_id: group.to_owned(),
+        generation_id: joined.generation_id,
+        member_id: joined.member_id.clone(),
+        assignments: vec![SyncGroupRequestAssignment {
+            member_id: joined.member_id,
+            assignment: [one_topic, &name, &numbers, no_user_data].concat().into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    assert_eq!(member.call(&sync, 2).error_code, 0);
+}
+
+async fn assert_checks(broker: &Broker, cases: &[(&str, i32, &str)]) {
+    for (words, code, reason) in cases {
+        let (exit, errors) = exit_code_and_stderr(broker, &format!("ottla lag|{words}")).await;
+        assert!(
+            exit == *code && errors.contains(reason),
+            "{words}: {exit} {errors}"
+        );
+    }
 }
 
 async fn status(broker: &Broker, group: &str) -> Value {
@@ -191,25 +248,32 @@ async fn a_check_passes_only_if_the_lag_is_known_to_be_within_the_limits() {
     run_ok(call_at(&broker, "ottla produce|old|--input|json").input(records.as_bytes())).await;
     commit(&admin, "half", "old", 0).await;
     commit(&admin, "half", "t", 10).await;
-    for (words, code, reason) in [
-        ("g|--max|8|--max-age|1d", 0, ""),
-        ("g|--max|7", 1, "has a lag of 8, more than --max 7"),
-        ("g|--wait|1s", 1, "more than --max 0"),
-        ("half|--max-age|1d", 1, "more than --max-age"),
-        ("half|--max|100", 3, "partitions with an unknown lag"),
-        ("half|-t|t|--max|0", 0, ""),
-        ("g|-t|old|--max|100", 3, "unknown lag"),
-        ("-t|t|--max|7", 1, "group 'g'"),
-        ("hald|--max|0", 3, "did you mean 'half'?"),
-        ("-t|olf|--max|0", 3, "did you mean 'old'?"),
-        ("g|--max-age|soon", 2, "not a duration"),
-    ] {
-        let (exit, errors) = exit_code_and_stderr(&broker, &format!("ottla lag|{words}")).await;
-        assert!(
-            exit == code && errors.contains(reason),
-            "{words}: {exit} {errors}"
-        );
-    }
+    assert_checks(
+        &broker,
+        &[
+            ("g|--max|8|--max-age|1d", 0, ""),
+            ("g|--max|7", 1, "has a lag of 8, more than --max 7"),
+            ("g|--wait|1s", 1, "more than --max 0"),
+            ("half|--max-age|1d", 1, "more than --max-age"),
+            ("half|--max|100", 3, "partitions with an unknown lag"),
+            ("half|-t|t|--max|0", 0, ""),
+            ("g|-t|old|--max|100", 3, "unknown lag"),
+            ("-t|t|--max|7", 1, "group 'g'"),
+            ("hald|--max|0", 3, "did you mean 'half'?"),
+            ("-t|olf|--max|0", 3, "did you mean 'old'?"),
+            ("g|--max-age|soon", 2, "not a duration"),
+            ("half|--max-age|1d", 1, "(0s behind the newest record)"),
+            (
+                "g|--catch-up|1s",
+                1,
+                "is at offset 2 of t-0, and has to reach 10",
+            ),
+            ("half|-t|t|--catch-up|1s", 0, ""),
+            ("hald|--catch-up|2s", 3, "did you mean 'half'?"),
+            ("g|--catch-up|1s|--wait|1s", 2, "cannot be used together"),
+        ],
+    )
+    .await;
     let readers = run_ok(call_at(&broker, "ottla lag|-t|old")).await;
     assert!(
         readers.lines().count() == 3 && readers.contains("half            old "),
@@ -240,6 +304,8 @@ async fn the_last_commit_of_a_group_without_members_is_found() {
         joined["status"] == "inactive" && joined["commitsWithoutMembers"] == false,
         "{joined}"
     );
+    let shown = run_ok(call_at(&broker, "ottla lag|joined|--status")).await;
+    assert!(shown.contains(", no members for "), "{shown}");
     assert!(
         own["status"] == "unknown"
             && own["commitsWithoutMembers"] == true
@@ -388,4 +454,292 @@ async fn a_copy_warns_only_if_offsets_change() {
         errors.contains("will differ") && errors.contains("as Flink does: 'g'"),
         "{errors}"
     );
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn catching_up_ignores_the_records_that_arrive_meanwhile() {
+    let (broker, admin) = start_with_lagging_group().await;
+    let mut waiting = Screen::start(call_at(&broker, "ottla lag|g|--catch-up|5m"));
+    waiting.shows(&["is at offset 2 of t-0"]).await;
+
+    produce(&broker, "t", "later\n").await;
+    commit(&admin, "g", "t", 9).await;
+    waiting
+        .shows(&["offset 9 of t-0, and has to reach 10"])
+        .await;
+    commit(&admin, "g", "t", 10).await;
+    assert_eq!(waiting.ends().await, Some(0));
+}
+
+#[tokio::test]
+async fn a_check_names_a_topic_without_members_and_tolerates_a_quiet_partition() {
+    let (broker, admin) = start_with_lagging_group().await;
+    broker.connect().create_topic("v2", 2);
+    for partition in 0..2 {
+        run_ok(call_at(&broker, &format!("ottla produce|v2|-p|{partition}")).input(b"x\n")).await;
+    }
+    for group in ["g", "partial"] {
+        commit(&admin, group, "v2", 1).await;
+    }
+    join(&broker, "g", "v2", &[0, 1]);
+    join(&broker, "partial", "v2", &[0]);
+    join(&broker, "new", "v2", &[0, 1]);
+
+    let cases = [
+        ("g|--max|7", 1, "no member reads topic 't'"),
+        ("g|--max|8|--max-age|1d", 0, ""),
+        ("g|-t|v2|--max|0", 0, ""),
+        ("g|-t|v2|--catch-up|1s", 0, ""),
+        ("partial|--max|100", 3, "partitions with an unknown lag"),
+        ("new|--max|100", 3, "has an unknown lag"),
+    ];
+    assert_checks(&broker, &cases).await;
+}
+
+#[tokio::test]
+async fn compacted_records_count_as_lag_but_aborted_ones_do_not() {
+    let broker = Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=100"]);
+    let admin = admin(&broker).await;
+    run_ok(call_at(
+        &broker,
+        "ottla topics|create|prices|-c|cleanup.policy=compact|-c|segment.ms=1|-c|\
+         min.cleanable.dirty.ratio=0.01",
+    ))
+    .await;
+    let write = async |lines: &str| {
+        run_ok(call_at(&broker, "ottla produce|prices|-k|a").input(lines.as_bytes())).await
+    };
+    write(&"x\n".repeat(100)).await;
+    commit(&admin, "dead", "prices", 1).await;
+    wait_until_async("the first records are compacted", async || {
+        write("x\n").await;
+        status(&broker, "dead").await["unread"].as_i64() < Some(50)
+    })
+    .await;
+
+    broker.connect().create_topic("t", 1);
+    commit(&admin, "live", "t", 0).await;
+    write_transaction(&broker.address.to_string(), "job", "t", "x", Some(false)).await;
+    wait_until_async("the marker is written", async || {
+        status(&broker, "live").await["totalLag"] == 2
+    })
+    .await;
+    produce(&broker, "t", "x\n").await;
+
+    let cases = [
+        ("dead|--max|50", 1, "including compacted records"),
+        ("dead|--catch-up|0s", 1, "is at offset 1 of prices-0"),
+        ("dead|--max|100000|--max-age|1d", 0, ""),
+        ("live|--max|1", 0, ""),
+    ];
+    assert_checks(&broker, &cases).await;
+}
+
+#[tokio::test]
+async fn a_group_with_an_empty_id_is_checked_like_the_others() {
+    let (broker, admin) = start_with_lagging_group().await;
+    commit(&admin, "", "t", 1).await;
+    let cases = [
+        ("--max|9", 0, ""),
+        ("--max|8", 1, "group '' has a lag of 9"),
+    ];
+    assert_checks(&broker, &cases).await;
+}
+
+#[tokio::test]
+async fn a_negative_offset_is_shown_as_no_offset() {
+    let (broker, admin) = start_with_lagging_group().await;
+    for offset in [-2, -1] {
+        commit(&admin, "reset", "t", offset).await;
+        let describe = call_at(&broker, "kafka-consumer-groups|--describe|--group|reset");
+        let shown = run_ok(describe).await;
+        let row: Vec<&str> = shown.split_whitespace().skip(9).collect();
+        assert_eq!(row, ["reset", "t", "0", "-", "10", "-", "-", "-", "-"]);
+
+        let keep = call_at(&broker, "ottla groups|reset|reset|--to-current|--execute");
+        assert_fails(keep, "Expected a valid current offset").await;
+    }
+    assert_checks(
+        &broker,
+        &[("--max|8", 0, ""), ("reset|--max|8", 3, "unknown lag")],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_named_group_is_found_without_a_listing() {
+    let (proxy, broker) = Proxy::with_broker(&[]).await;
+    broker.connect().create_topic("t", 1);
+    commit(&admin(&broker).await, "g", "t", 0).await;
+
+    proxy.turn(ProxyMode::Record);
+    for line in [
+        "kafka-share-groups --reset-offsets --group s --topic t --to-earliest --execute",
+        "ottla lag g --max 0",
+        "ottla lag g s --status -t t",
+        "ottla groups reset g --to-latest --execute",
+        "ottla groups delete g",
+        "kafka-share-groups --delete --group s",
+    ] {
+        run_ok(call(&format!(
+            "{line} --bootstrap-server {}",
+            proxy.address
+        )))
+        .await;
+        let requests = proxy.take_requests();
+        let lists = |it: &&RecordedRequest| it.api_key == ApiKey::ListGroups.code();
+        assert_eq!(requests.iter().filter(lists).count(), 0, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn groups_are_selected_by_pattern_but_a_name_is_literal() {
+    let (broker, admin) = start_with_lagging_group().await;
+    for group in ["a.*", "a1", "ba1"] {
+        commit(&admin, group, "t", 10).await;
+    }
+    let names = async |words: &str| {
+        let text = run_ok(call_at(&broker, &format!("ottla {words}|--output|json"))).await;
+        let rows: Vec<Value> = serde_json::from_str(&text).expect("JSON");
+        let names: Vec<_> = rows.iter().filter_map(|it| it["group"].as_str()).collect();
+        names.join(" ")
+    };
+
+    for command in [
+        "groups",
+        "lag",
+        "lag|--max|0",
+        "groups|describe|--state",
+        "groups|reset|--to-earliest",
+        "groups|delete|--dry-run",
+    ] {
+        assert_eq!(names(&format!("{command}|--include|a.*")).await, "a.* a1");
+    }
+    assert_eq!(names("lag|a.*").await, "a.*");
+    assert_eq!(names("lag|--include|g|--include|b.*").await, "ba1 g");
+    assert_eq!(names("groups|--include|x").await, "");
+
+    for (words, code, reason) in [
+        ("groups|delete|--include|a.*", 1, "add --yes"),
+        (
+            "groups|reset|--include|a.*|--to-offset|0|--execute",
+            1,
+            "add --yes",
+        ),
+        (
+            "groups|delete|g|--include|a.*",
+            2,
+            "cannot be used with a group",
+        ),
+        ("groups|delete|--include|x|--yes", 1, "no group matches"),
+        ("lag|--include|x|--max|0", 3, "no group matches"),
+        (
+            "lag|--include|(|--wait|5m",
+            2,
+            "not a valid regular expression",
+        ),
+        ("lag|b.*", 1, "--include REGEX"),
+    ] {
+        let (exit, errors) = exit_code_and_stderr(&broker, &format!("ottla {words}")).await;
+        assert!(
+            exit == code && errors.contains(reason),
+            "{words}: {exit} {errors}"
+        );
+    }
+    assert_eq!(names("groups|delete|--include|a.*|--yes").await, "a.* a1");
+    assert_eq!(names("groups").await, "ba1 g");
+}
+
+#[tokio::test]
+async fn deleting_a_missing_group_asks_nothing() {
+    let broker = Broker::start();
+    let delete = call_at(&broker, "kafka-consumer-groups|--delete|--group|none");
+    let shown = on_terminal(delete.command, 80, "n\n").await;
+    assert!(
+        shown.contains("does not exist") && !shown.contains("[y/N]"),
+        "{shown}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_request_is_sent_that_the_broker_would_deny() {
+    let (proxy, broker) = Proxy::with_broker(&[
+        "--override",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--override",
+        "allow.everyone.if.no.acl.found=true",
+    ])
+    .await;
+    broker.connect().create_topic("t", 1);
+    produce(&broker, "t", "x\n").await;
+    commit(&admin(&broker).await, "g", "t", 0).await;
+
+    let allow = async |user: &str, topic: &str| {
+        let words = format!("ottla acls|allow|{user}|describe|topic|{topic}");
+        run_ok(call_at(&broker, &words)).await;
+    };
+    let requests = async || {
+        proxy.turn(ProxyMode::Record);
+        proxy.take_requests();
+        run_ok(call(&format!("ottla lag g --max 1 -b {}", proxy.address))).await;
+
+        let requests = proxy.take_requests();
+        let names_offsets_topic =
+            |it: &RecordedRequest| String::from_utf8_lossy(&it.body).contains("__consumer_offsets");
+        let fetches = requests.iter().any(|it| it.api_key == ApiKey::Fetch.code());
+        (fetches, requests.iter().any(names_offsets_topic))
+    };
+    assert_eq!(requests().await, (true, true));
+
+    allow("ANONYMOUS", "t").await;
+    allow("other", "__consumer_offsets").await;
+    assert_eq!(requests().await, (false, false));
+    allow("ANONYMOUS", "__consumer_offsets").await;
+    assert_eq!(requests().await, (false, true));
+}
+
+#[tokio::test]
+async fn a_group_that_an_old_broker_calls_dead_does_not_exist() {
+    let bound = FakeBrokerBuilder::new().await;
+    let port = bound.port();
+    let broker = bound
+        .on::<MetadataRequest>(move |request, _| {
+            metadata_for(&request, metadata(&[(1, port)], &[], 0))
+        })
+        .on::<FindCoordinatorRequest>(move |_, _| {
+            Action::Answer(FindCoordinatorResponse {
+                node_id: 1,
+                host: "127.0.0.1".to_owned(),
+                port,
+                ..Default::default()
+            })
+        })
+        .versions(ApiKey::FindCoordinator, 0, 3)
+        .on::<DescribeGroupsRequest>(|_, _| {
+            let dead = DescribedGroup {
+                group_id: "typo".to_owned(),
+                group_state: "Dead".to_owned(),
+                ..Default::default()
+            };
+            Action::Answer(DescribeGroupsResponse {
+                groups: vec![dead],
+                ..Default::default()
+            })
+        })
+        .versions(ApiKey::DescribeGroups, 0, 5)
+        .on::<ListGroupsRequest>(|_, _| Action::Answer(Default::default()))
+        .start();
+
+    for words in [
+        "groups reset typo --to-earliest --execute",
+        "groups delete typo --dry-run",
+        "groups describe typo",
+        "lag typo --status",
+    ] {
+        let line = format!("ottla {words} -b {}", broker.address);
+        assert_fails(call(&line), "group 'typo' does not exist").await;
+    }
+    // Such a broker logs a denial for each group that a listing hides.
+    assert!(broker.requests::<ListGroupsRequest>().is_empty());
 }

@@ -69,19 +69,19 @@ export const chart = (series) => html`
     ${series.values.filter((it) => it !== null).length > 1 ? h(Plot, series) : html`<p class="plot waiting">The chart appears after a few samples.</p>`}
   </figure>`;
 
-/** @type {(values: number[], isBad: boolean) => View} */
-function line(values, isBad) {
+/** @type {(values: number[]) => View} */
+function line(values) {
   const top = Math.max(...values);
   if (values.length < 2 || top <= 0) return html`<svg class="trend" aria-hidden="true" />`;
   const points = values.map((it, at) => `${((at * 64) / (values.length - 1)).toFixed(1)} ${(16 - (it / top) * 14).toFixed(1)}`).join('L');
-  return html`<svg class="trend ${isBad ? 'problem' : ''}" viewBox="0 0 64 18" aria-hidden="true"><path class="area" d="M0 18L${points}L64 18" /><path d="M${points}" /></svg>`;
+  return html`<svg class="trend" viewBox="0 0 64 18" aria-hidden="true"><path class="area" d="M0 18L${points}L64 18" /><path d="M${points}" /></svg>`;
 }
 
 /**
  * A number with the line of its recent values.
- * @type {(now: string, values: number[], isBad?: boolean) => View}
+ * @type {(now: string, values: number[]) => View}
  */
-export const trend = (now, values, isBad = false) => html`${line(values, isBad)}<span class="now">${now}</span>`;
+export const trend = (now, values) => html`${line(values)}<span class="now">${now}</span>`;
 
 /** A bar that is filled to a share between 0 and 1. */
 export const share = (/** @type {number} */ part) => html`

@@ -17,7 +17,11 @@ import { Configs } from './configs.js';
 const TABS = { lag: 'Lag', members: 'Members', configs: 'Configs' };
 const TYPES = { '': 'All types', classic: 'Classic', consumer: 'Consumer', share: 'Share', streams: 'Streams' };
 
-const stateOf = (/** @type {api.GroupRow} */ it) => (it.status === 'stopped' || it.status === 'blocked' ? badge(it.label, 'warning') : state(it.label));
+/** @param {api.GroupRow} it */
+function stateOf({ idle, label, status }) {
+  if (idle) return badge(idle);
+  return status === 'blocked' ? badge(label, 'warning') : state(label);
+}
 
 /** @param {api.GroupRow} group A streams group also reads topics of its own, whose long names tell nothing new. */
 function topicsOf({ name, type, topics }) {
@@ -35,7 +39,7 @@ export function groupColumns(isSorted) {
     ['Members', (it) => count(it.members), 'number wide', by('members')],
     ['Topics', topicsOf, 'wrap wide'],
     ['Behind', (it) => seconds(it.lagSeconds), 'number wide', by('lagSeconds')],
-    ['Lag', (it) => trend(count(it.lag), it.trend, it.isStalled), 'number', by('lag')],
+    ['Lag', (it) => trend(count(it.lag), it.trend), 'number', by('lag')],
   ];
 }
 
@@ -53,12 +57,12 @@ export function Groups() {
 }
 
 /** @param {Answer} answer */
-function progress({ group: { status, lag, lagSeconds, keepsUp, catchUpSeconds }, offsets }) {
+function progress({ group: { status, idle, lag, lagSeconds, keepsUp, catchUpSeconds }, offsets }) {
   if (lag === null) return null;
   if (status === 'caught-up') return offsets.every((it) => it.deleted === '0') && note('ok', 'This group is caught up.');
   const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
-  if (status === 'inactive') return note('warning', `This group has no members, and is ${behind}.`, 'Start its consumers, or delete it if nobody needs it.');
-  if (status !== 'active') return null;
+  if (status === 'inactive' || status === 'stopped') return html`<p class="remark">This group has no members, and is ${behind}.</p>`;
+  if (status !== 'active' || idle) return null;
   if (keepsUp) return note('ok', 'This group is keeping up.');
   return catchUpSeconds === null ? null : note('ok', `This group is ${behind}, and will catch up in about ${seconds(catchUpSeconds)}.`);
 }

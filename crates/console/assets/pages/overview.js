@@ -57,7 +57,7 @@ const activity = ({ history, busiest, furthestBehind, groups }) => html`
       : table('Groups furthest behind', furthestBehind, [
         ['Group', (it) => link('groups', it.name), 'main'],
         ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
-        ['Lag', (it) => trend(count(it.lag), it.trend, it.isStalled), 'number'],
+        ['Lag', (it) => trend(count(it.lag), it.trend), 'number'],
       ]))}
   </div>`;
 

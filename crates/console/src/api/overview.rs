@@ -111,17 +111,18 @@ fn finding(
     )
 }
 
-/// Builds a health check result that reports `names` as its only problem.
+/// Builds a health check result that reports `names` as its only finding.
 fn check_result(
+    severity: &str,
     page: &str,
     total: usize,
     names: &[&str],
     [state, advice]: [&str; 2],
     not_checked: Vec<String>,
 ) -> Value {
-    let finding = finding("problem", page, names, [state, advice]);
+    let finding = finding(severity, page, names, [state, advice]);
     let status = if finding.is_some() {
-        "problem"
+        severity
     } else if not_checked.is_empty() {
         "ok"
     } else {
@@ -158,17 +159,16 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
             .map(|group| group.name.as_str())
             .collect()
     };
-    let stalled = names(|group| group.status() == Status::Stalled);
-    let advice = match stalled.len() {
-        1 => {
-            "It has committed nothing for a minute. Look at the record that it is stuck at, and at \
-             the logs of its members."
-        }
-        _ => {
-            "They have committed nothing for a minute. Look at the record that each is stuck at, \
-             and at the logs of their members."
-        }
-    };
+    // An inactive group is not listed, because consumers that run now and then leave one behind.
+    let idle = names(|group| group.status() != Status::Inactive && group.idle_text().is_some());
+    let facts: Vec<String> = idle
+        .iter()
+        .take(3)
+        .filter_map(|name| {
+            let fact = snapshot.group(name)?.idle_text()?;
+            Some(format!("{}: {fact}.", ottla_cli::exit::excerpt(name)))
+        })
+        .collect();
     let mut not_checked: Vec<String> = snapshot
         .gaps
         .iter()
@@ -183,29 +183,17 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         not_checked.push("Group offsets are still loading.".to_owned());
     } else if in_doubt > 0 {
         not_checked.push(format!(
-            "{} with lag may be stalled. It takes up to a minute to tell.",
+            "No commit has been seen yet from {} with records to read. The check takes a minute.",
             pluralize(in_doubt, "group")
         ));
     }
     let mut check = check_result(
+        "warning",
         "group",
         own_groups(snapshot),
-        &stalled,
-        ["stalled", advice],
+        &idle,
+        ["behind without a recent commit", &facts.join(" ")],
         not_checked,
-    );
-    let words = [
-        "stopped, with unread records",
-        "Restart the application, or delete the group if it is no longer needed.",
-    ];
-    add_warning(
-        &mut check,
-        finding(
-            "warning",
-            "group",
-            &names(|group| group.status() == Status::Stopped),
-            words,
-        ),
     );
     let blocked = names(|group| group.is_blocked_for_long());
     let transactions = blocked
@@ -292,6 +280,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         .map(|(name, _)| name.as_str())
         .collect();
     let mut check = check_result(
+        "problem",
         "connector",
         all.count(),
         &failed,
@@ -348,6 +337,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
         .map(|it| str_or_empty(&it["id"]))
         .collect();
     let mut check = check_result(
+        "problem",
         "query",
         all.len(),
         &failed,

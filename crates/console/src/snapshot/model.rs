@@ -208,12 +208,18 @@ impl Group {
 
     pub(crate) fn row(&self) -> Value {
         let (status, rates) = (self.status(), self.rates());
+        // The pages show `idle` instead of these two labels, which are part of the API.
+        let label = match status {
+            Status::Stalled => "Stalled",
+            Status::Stopped => "Stopped",
+            _ => self.label(),
+        };
         json!({
             "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state.name(),
             "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long_as_string(self.lag()),
             "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds(), "rate": rates.consumed_per_second,
             "isStalled": status == Status::Stalled, "trend": self.lags.trend(), "isInternal": self.is_internal(),
-            "status": status.name(), "label": self.label(), "keepsUp": rates.seconds_to_catch_up == Some(0.0),
+            "status": status.name(), "label": label, "idle": self.idle_text(), "keepsUp": rates.seconds_to_catch_up == Some(0.0),
         })
     }
 }

@@ -16,8 +16,8 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
 use serde::Serialize;
 
-use super::group_tools::TIMEOUT_MS;
 use super::group_tools::list::state_tone;
+use super::group_tools::{TIMEOUT_MS, included};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-groups",
@@ -214,8 +214,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
                 .into(),
         );
     }
-    let rows: Vec<Row> = listed
-        .groups
+    let rows: Vec<Row> = included(options, listed.groups, |group| &group.group_id)?
         .into_iter()
         .filter(|group| filter.passes(group))
         .map(Row::from)

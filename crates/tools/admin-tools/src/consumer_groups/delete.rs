@@ -7,7 +7,9 @@ use ottla_client::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
+use crate::group_tools::{
+    Kind, delete_offsets, deletion, describe_existing, explain_error, group_ids,
+};
 
 pub(super) async fn groups(
     session: &mut Session,
@@ -21,7 +23,7 @@ pub(super) async fn groups(
     if options.is_short() && !options.has("all-groups") {
         // `groups delete readers orders` may be meant to delete the offsets of topic `orders`, so
         // the short command deletes nothing unless every name is a group.
-        for (id, description) in admin.describe_consumer_groups(&ids).await {
+        for (id, description) in describe_existing(admin, &ids).await {
             if let Err(error) = description
                 && error.is(ErrorCode::GroupIdNotFound)
             {

@@ -7,16 +7,15 @@ use std::collections::BTreeSet;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
-use ottla_cli::java_exception;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState, Results};
+use ottla_client::admin::{Admin, ConsumerGroupDescription};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::report::{print_members, print_offsets, print_states};
 use super::rows::{self, GroupMembers, Member};
 use super::selection::GroupSelection;
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, explain_error, group_ids};
+use crate::group_tools::{Kind, collect_descriptions, describe_existing, group_ids};
 
 pub(super) async fn run(
     session: &mut Session,
@@ -25,19 +24,29 @@ pub(super) async fn run(
     admin: &Admin,
 ) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
-    let results = session
-        .with_progress("Describing groups", admin.describe_consumer_groups(&ids))
-        .await;
-    let (groups, exit) = if behavior.stops_at_first_error {
-        // Kafka's tool fails with the first error, and shows no group.
-        let groups: Result<Vec<_>, _> = results.into_values().collect();
-        (
-            groups.map_err(java_exception::wrap_future_error)?,
-            Exit::SUCCESS,
-        )
-    } else {
-        skip_failed(session, admin, results).await?
+    let describe = async {
+        if behavior.stops_at_first_error {
+            admin.describe_consumer_groups(&ids).await
+        } else {
+            describe_existing(admin, &ids).await
+        }
     };
+    let mut results = session.with_progress("Describing groups", describe).await;
+
+    for (id, result) in &mut results {
+        if let Err(error) = result
+            && error.is(ErrorCode::UnknownServerError)
+            && !behavior.stops_at_first_error
+            && let Some(group) = describe_without_assignments(admin, id).await
+        {
+            session.warn(format_args!(
+                "group '{id}': {error}; omitting the partition assignments"
+            ));
+            *result = Ok(group);
+        }
+    }
+    let (groups, exit) =
+        collect_descriptions(session, behavior, admin, Kind::Consumer, results).await?;
 
     let verbose = options.has("verbose");
     if options.has("members") {
@@ -55,47 +64,6 @@ pub(super) async fn run(
     }
 
     Ok(exit)
-}
-
-/// Returns the groups that exist, and reports the others. If only one group was requested, its
-/// error is returned instead.
-async fn skip_failed(
-    session: &mut Session,
-    admin: &Admin,
-    results: Results<String, ConsumerGroupDescription>,
-) -> anyhow::Result<(Vec<ConsumerGroupDescription>, Exit)> {
-    let is_single = results.len() == 1;
-    let mut groups = Vec::new();
-    let mut exit = Exit::SUCCESS;
-
-    for (id, result) in results {
-        let error = match result {
-            Ok(group) if group.state == GroupState::Dead => ErrorCode::GroupIdNotFound.into(),
-            Ok(group) => {
-                groups.push(group);
-                continue;
-            }
-            Err(error) => error,
-        };
-
-        if error.is(ErrorCode::UnknownServerError)
-            && let Some(group) = describe_without_assignments(admin, &id).await
-        {
-            session.warn(format_args!(
-                "group '{id}': {error}; omitting the partition assignments"
-            ));
-            groups.push(group);
-            continue;
-        }
-
-        let failure = explain_error(admin, Kind::Consumer, &id, error).await;
-        if is_single {
-            return Err(failure);
-        }
-        exit = session.report(&failure);
-    }
-
-    Ok((groups, exit))
 }
 
 /// Fallback that describes a group whose member assignments cannot be decoded. Returns `None` if it

@@ -1,7 +1,11 @@
-//! Runs `--status`, and checks lag against `--max` and `--max-age`. `--wait` repeats the check.
+//! Runs `--status`, and checks lag against `--max` and `--max-age`. `--wait` repeats the check, and
+//! so does `--catch-up`, which adds the end offsets of the first sample as a limit.
 //!
-//! Invariant: the exit code is 0 only if the lag is known to be within the limits.
+//! Invariant: the exit code is 0 only if the lag is known to be within the limits. The exception is
+//! a partition that has a member but no committed offset, because librdkafka never commits in a
+//! partition that has given it no record.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
@@ -12,13 +16,15 @@ use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::admin::Admin;
 use ottla_client::internal::with_latency_allowance;
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::report::print_offsets;
 use super::rows;
 use super::selection::{GroupSelection, STATUS_FLAGS};
-use crate::group_status::{GroupStatus, duration_text};
+use crate::group_status::compaction::count_compacted;
+use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
 use crate::group_tools::behavior::Behavior;
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
@@ -26,11 +32,12 @@ pub(super) const EXIT_UNKNOWN: Exit = Exit(3);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_FAILURES_SHOWN: usize = 10;
 
-#[derive(Clone, Copy)]
 pub(super) struct LagLimits {
     records: Option<u64>,
     age_ms: Option<i64>,
     wait: Duration,
+    /// With `--catch-up`, the end offset of each partition in the first sample that had it.
+    targets: Option<BTreeMap<TopicPartition, i64>>,
 }
 
 /// Why a group fails the check, and the exit code for that reason.
@@ -40,13 +47,14 @@ struct Violation {
 }
 
 impl LagLimits {
-    /// Parses `--max`, `--max-age` and `--wait`. Returns `None` if none of them was given.
+    /// Parses the flags of a check. Returns `None` if none of them was given.
     pub(super) fn read(options: &Options) -> Result<Option<LagLimits>, Usage> {
         let age_ms = parse_duration_ms(options, "max-age")?;
         let wait_ms = parse_duration_ms(options, "wait")?;
+        let catch_up_ms = parse_duration_ms(options, "catch-up")?;
         let mut records = options.parsed("max")?;
 
-        if records.is_none() && age_ms.is_none() {
+        if records.is_none() && age_ms.is_none() && catch_up_ms.is_none() {
             if wait_ms.is_none() {
                 return Ok(None);
             }
@@ -54,75 +62,145 @@ impl LagLimits {
             records = Some(0);
         }
 
-        let wait = Duration::from_millis(wait_ms.unwrap_or(0).unsigned_abs());
+        let wait = Duration::from_millis(wait_ms.or(catch_up_ms).unwrap_or(0).unsigned_abs());
         Ok(Some(LagLimits {
             records,
             age_ms,
             wait,
+            targets: catch_up_ms.map(|_| BTreeMap::new()),
         }))
     }
 
+    /// Samples the groups, with the details that only a check needs.
+    async fn sample(
+        &mut self,
+        admin: &Admin,
+        selection: &mut GroupSelection<'_>,
+    ) -> anyhow::Result<Vec<GroupStatus>> {
+        let mut groups = selection.sample().await?;
+        for group in &mut groups {
+            count_compacted(admin, group).await;
+
+            for (partition, it) in &group.partitions {
+                if let (Some(targets), Some(end)) = (&mut self.targets, it.position.log.end) {
+                    targets.entry(partition.clone()).or_insert(end);
+                }
+            }
+        }
+        Ok(groups)
+    }
+
     /// Returns a violation if the group's lag exceeds a limit or is unknown.
-    fn violation(self, group: &GroupStatus) -> Option<Violation> {
-        let (exit, reason) = match self.exceeded_limit(group) {
+    fn violation(&self, group: &GroupStatus, is_final: bool) -> Option<Violation> {
+        let exceeded = self
+            .excess_records(group)
+            .or_else(|| self.excess_age(group))
+            .or_else(|| self.missed_target(group));
+        let (exit, reason) = match exceeded {
             Some(reason) => (Exit::FAILURE, reason),
-            None => (EXIT_UNKNOWN, self.unknown_lag(group)?.to_owned()),
+            None => (EXIT_UNKNOWN, self.unknown_lag(group, is_final)?.to_owned()),
         };
-        let reason = format!("group '{}' {reason}", group.name);
+
+        let mut reason = format!("group '{}' {reason}", group.name);
+        if let Some(text) = group.unassigned_topic_text() {
+            reason += &format!("; {text}, and 'ottla lag' can check the others with -t");
+        }
         Some(Violation { exit, reason })
     }
 
-    fn exceeded_limit(self, group: &GroupStatus) -> Option<String> {
-        // Count deleted records as lag, so that retention cannot make a failing check pass.
-        let unread = group.unread().unwrap_or(0);
-        let records = unread.saturating_add(group.deleted()).unsigned_abs();
-        if let Some(max) = self.records
-            && records > max
-        {
-            let deleted = if group.deleted() > 0 {
-                " including deleted records"
-            } else {
-                ""
-            };
-            return Some(format!(
-                "has a lag of {records}{deleted}, more than --max {max}"
-            ));
-        }
+    fn excess_records(&self, group: &GroupStatus) -> Option<String> {
+        // Count removed records as lag, so that neither retention nor compaction can make a failing
+        // check pass.
+        let compacted = compacted(group);
+        let removed = group.deleted().saturating_add(compacted);
+        let records = removed.saturating_add(group.unread().unwrap_or(0));
+        let max = self.records.filter(|max| records.unsigned_abs() > *max)?;
 
+        let including = match (removed, compacted) {
+            (0, _) => "",
+            (_, 0) => " including deleted records",
+            _ => " including compacted records",
+        };
+        Some(format!(
+            "has a lag of {records}{including}, more than --max {max}"
+        ))
+    }
+
+    fn excess_age(&self, group: &GroupStatus) -> Option<String> {
         let age_ms = group.lag_ms()?;
         let max_ms = self.age_ms.filter(|max_ms| age_ms > *max_ms)?;
+        let newest = group
+            .behind_newest_text()
+            .map_or(String::new(), |text| format!(" ({text})"));
         Some(format!(
-            "is {} behind, more than --max-age {}",
+            "is {} behind{newest}, more than --max-age {}",
             duration_text(age_ms),
             duration_text(max_ms)
         ))
     }
 
+    /// Names a partition in which the group has not reached the target of `--catch-up`.
+    fn missed_target(&self, group: &GroupStatus) -> Option<String> {
+        group.partitions.iter().find_map(|(partition, it)| {
+            let target = *self.targets.as_ref()?.get(partition)?;
+            let position = &it.position;
+
+            // A consumer need not commit past markers and aborted records, so those count as read.
+            let mut reached = position.committed?;
+            if it.compacted == 0 && position.deleted() == 0 {
+                reached = position.log.end? - position.unread()?;
+            }
+            (reached < target).then(|| {
+                format!("is at offset {reached} of {partition}, and has to reach {target}")
+            })
+        })
+    }
+
     /// Returns why the group cannot be shown to be within the limits.
-    fn unknown_lag(self, group: &GroupStatus) -> Option<&'static str> {
+    fn unknown_lag(&self, group: &GroupStatus, is_final: bool) -> Option<&'static str> {
         if group.lag().is_partial {
-            return Some(match group.unread() {
-                None => "has an unknown lag",
-                Some(_) => "has partitions with an unknown lag",
-            });
+            if group.unread().is_none() {
+                return Some("has an unknown lag");
+            }
+            if !lacks_only_quiet_partitions(group) {
+                return Some("has partitions with an unknown lag");
+            }
+            // A new group may not have come to these partitions yet, so it gets the whole wait.
+            if !is_final {
+                return Some("has partitions without a committed offset");
+            }
         }
 
+        let max_ms = self.age_ms?;
         let has_unknown_age = group
             .positions()
-            .any(|it| it.lag_ms(group.sampled_ms).is_none());
-        match self.age_ms {
-            Some(_) if group.deleted() > 0 => Some("has missed deleted records of unknown age"),
-            Some(_) if has_unknown_age => Some("has unread records of unknown age"),
-            _ => None,
+            .any(|it| it.committed.is_some() && it.lag_ms(group.sampled_ms).is_none());
+        // Compaction also overtakes a running consumer between two commits.
+        let is_running = !group.members().is_empty()
+            || group.last_commit_age_ms().is_some_and(|ms| ms <= max_ms);
+
+        if group.deleted() > 0 {
+            Some("has missed deleted records of unknown age")
+        } else if compacted(group) > 0 && !is_running {
+            Some("has missed compacted records of unknown age")
+        } else {
+            has_unknown_age.then_some("has unread records of unknown age")
         }
     }
 
-    /// Returns violations, exceeded limits first. Skips groups without partitions unless
-    /// `are_named`.
-    fn violations(self, groups: &[GroupStatus], are_named: bool) -> Vec<Violation> {
+    /// Returns violations, exceeded limits first. Skips groups without offsets and assignments
+    /// unless `are_named`. `is_final` is false while there is time for another sample.
+    fn violations(
+        &self,
+        groups: &[GroupStatus],
+        are_named: bool,
+        is_final: bool,
+    ) -> Vec<Violation> {
+        let is_used =
+            |(_, it): &(_, PartitionStatus)| it.member.is_some() || it.position.committed.is_some();
         let mut checked = groups
             .iter()
-            .filter(|group| are_named || !group.partitions.is_empty())
+            .filter(|group| are_named || group.partitions.iter().any(is_used))
             .peekable();
         if checked.peek().is_none() {
             return vec![Violation {
@@ -131,10 +209,30 @@ impl LagLimits {
             }];
         }
 
-        let mut violations: Vec<_> = checked.filter_map(|group| self.violation(group)).collect();
+        let mut violations: Vec<_> = checked
+            .filter_map(|group| self.violation(group, is_final))
+            .collect();
         violations.shared_sort_by_key(|violation| violation.exit.0);
         violations
     }
+}
+
+fn compacted(group: &GroupStatus) -> i64 {
+    group.partitions.iter().map(|(_, it)| it.compacted).sum()
+}
+
+/// Returns whether the lag is unknown only where a member has never committed, and no record has
+/// been seen to arrive.
+fn lacks_only_quiet_partitions(group: &GroupStatus) -> bool {
+    let mut quiet = 0;
+    for (_, it) in &group.partitions {
+        match (it.position.offset_lag(), it.position.log.end) {
+            (Some(..0), _) | (_, None) => return false,
+            (None, _) if it.member.is_some() && !it.position.log.is_empty() => quiet += 1,
+            _ => {}
+        }
+    }
+    group.uncommitted.values().sum::<usize>() == quiet && group.uncommitted_partition().is_none()
 }
 
 fn parse_duration_ms(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
@@ -148,11 +246,11 @@ pub(super) async fn run(
     behavior: Behavior,
     options: &Options,
     admin: &Admin,
-    limits: Option<LagLimits>,
+    mut limits: Option<LagLimits>,
 ) -> anyhow::Result<Exit> {
     let mut selection = GroupSelection::new(session, behavior, options, admin);
     let are_named = options.has("group");
-    let groups = match limits {
+    let groups = match &mut limits {
         Some(limits) => wait_for_limits(session, admin, &mut selection, limits, are_named).await?,
         None => {
             session
@@ -180,7 +278,7 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     };
 
-    let violations = limits.violations(&groups, are_named);
+    let violations = limits.violations(&groups, are_named, true);
     for violation in violations.iter().take(MAX_FAILURES_SHOWN) {
         session.warn(&violation.reason);
     }
@@ -194,12 +292,12 @@ pub(super) async fn run(
     Ok(violations.first().map_or(Exit::SUCCESS, |first| first.exit))
 }
 
-/// Samples the groups until they are within the limits or `--wait` ends. Returns the last sample.
+/// Samples the groups until they are within the limits or the wait ends. Returns the last sample.
 async fn wait_for_limits(
     session: &Session,
     admin: &Admin,
     selection: &mut GroupSelection<'_>,
-    limits: LagLimits,
+    limits: &mut LagLimits,
     are_named: bool,
 ) -> anyhow::Result<Vec<GroupStatus>> {
     let deadline = Instant::now() + limits.wait;
@@ -207,13 +305,18 @@ async fn wait_for_limits(
     // Raise the lookup limits, so that the exit code does not depend on lookup speed.
     selection.sampler.lookups.timeout = admin.cluster().call_timeout();
     selection.sampler.lookups.max_bytes = usize::MAX;
+    selection.suggests_names = limits.wait <= POLL_INTERVAL;
 
     let mut sample = session
-        .with_progress("Reading offsets", selection.sample())
+        .with_progress("Reading offsets", limits.sample(admin, selection))
         .await;
     while Instant::now() < deadline {
         let reason = match &sample {
-            Ok(groups) => match limits.violations(groups, are_named).into_iter().next() {
+            Ok(groups) => match limits
+                .violations(groups, are_named, false)
+                .into_iter()
+                .next()
+            {
                 Some(violation) => violation.reason,
                 None => break,
             },
@@ -223,8 +326,9 @@ async fn wait_for_limits(
 
         let next_sample = async {
             sleep_until(deadline.min(Instant::now() + POLL_INTERVAL)).await;
+            selection.suggests_names = Instant::now() + POLL_INTERVAL >= deadline;
             let allowance = with_latency_allowance(admin.cluster(), POLL_INTERVAL);
-            timeout_at(deadline + allowance, selection.sample()).await
+            timeout_at(deadline + allowance, limits.sample(admin, selection)).await
         };
         let message = printable(&format!("Waiting: {reason}"));
         if let Ok(next) = session.with_progress(&message, next_sample).await {

@@ -50,8 +50,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 
     let limits = LagLimits::read(options)?;
+    let is_check = limits.is_some();
     match execute(session, behavior, action, options, limits) {
-        Err(error) if limits.is_some() && !error.is::<Usage>() => {
+        Err(error) if is_check && !error.is::<Usage>() => {
             session.report(&error);
             Ok(lag_check::EXIT_UNKNOWN)
         }

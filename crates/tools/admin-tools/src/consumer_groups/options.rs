@@ -101,7 +101,8 @@ pub(crate) fn command() -> Command {
             ),
             value("max", "RECORDS", "Exit with 1 if a group's lag is higher").long_help(
                 "Exit with 1 if a group's total lag exceeds this number, and with 3 if the lag \
-                 cannot be determined. Records that were deleted unread count as lag",
+                 cannot be determined. Records that were deleted or compacted unread count as \
+                 lag",
             ),
             value(
                 "max-age",
@@ -120,6 +121,16 @@ pub(crate) fn command() -> Command {
             .long_help(
                 "Check every second, for up to this long, until the lag meets --max and --max-age. \
                  Alone, it implies --max 0",
+            ),
+            value(
+                "catch-up",
+                "DURATION",
+                "Wait this long for the group to reach the current end",
+            )
+            .long_help(
+                "Check every second, for up to this long, until the group has committed the end \
+                 offsets that the topics had when the command started. Unlike --wait, this ends \
+                 while records keep arriving",
             ),
         ])
         .next_help_heading("Reset offsets")
@@ -193,7 +204,8 @@ pub(super) fn parse_action(
         options.require_used_with(name, &["describe"])?;
         options.conflict(name, &["members", "state"])?;
     }
-    options.conflict("watch", &["max", "max-age", "wait"])?;
+    options.conflict("watch", &["max", "max-age", "wait", "catch-up"])?;
+    options.conflict("wait", &["catch-up"])?;
 
     if !options.has("validate-regex") {
         require_servers(session, behavior, options)?;

@@ -23,7 +23,9 @@ use crate::group_tools::resets::{self, NewOffsets};
 use crate::group_tools::target::{
     CommittedOffsets, ResetTarget, check_all_or_none, commit, fetch_committed, new_offsets,
 };
-use crate::group_tools::{Kind, explain_error, group_ids, other_group, stop_members_hint};
+use crate::group_tools::{
+    Kind, describe_existing, explain_error, group_ids, other_group, stop_members_hint,
+};
 
 pub(super) async fn run(
     session: &mut Session,
@@ -187,8 +189,7 @@ impl Reset<'_> {
                     exit = session.report(&explain_error(admin, Kind::Consumer, &id, error).await);
                     continue;
                 }
-                Ok(group) if group.state != GroupState::Dead => Some(group),
-                _ => None,
+                description => description.ok(),
             };
             let offsets = self.compute_new_offsets(session, &id).await?;
 
@@ -212,7 +213,7 @@ impl Reset<'_> {
     }
 
     async fn describe(&self, session: &Session) -> Results<String, ConsumerGroupDescription> {
-        let described = self.admin.describe_consumer_groups(&self.ids);
+        let described = describe_existing(self.admin, &self.ids);
         session.with_progress("Describing groups", described).await
     }
 
@@ -279,6 +280,21 @@ impl Reset<'_> {
         } else {
             CommittedOffsets::new()
         };
+
+        // A negative offset may stand for the start of the log, so it must not become the end.
+        if let ResetTarget::Current = target
+            && let Some(partition) = partitions
+                .iter()
+                .find(|it| committed.get(it) == Some(&None))
+        {
+            let mut failure = Failure::new(format!(
+                "Expected a valid current offset for topic partition: {partition}"
+            ));
+            if behavior.explains_problems {
+                failure = failure.advise("set one with --to-earliest, --to-latest or --to-offset");
+            }
+            return Err(failure.into());
+        }
         new_offsets(
             session,
             behavior,
@@ -293,7 +309,7 @@ impl Reset<'_> {
 }
 
 fn is_active(group: &ConsumerGroupDescription) -> bool {
-    !matches!(group.state, GroupState::Empty | GroupState::Dead)
+    group.state != GroupState::Empty
 }
 
 fn active_group_message(id: &str, state: GroupState) -> String {

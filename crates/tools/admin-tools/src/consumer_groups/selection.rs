@@ -7,19 +7,23 @@ use std::collections::BTreeSet;
 
 use anyhow::Context;
 use ottla_cli::args::Options;
+use ottla_cli::exit::Failure;
 use ottla_cli::java_exception;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
+use ottla_client::ClientError;
+use ottla_client::admin::{Admin, ConsumerGroupDescription};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, explain_error, selected_group_ids};
+use crate::group_tools::{
+    Kind, describe_existing, explain_error, require_included, selected_group_ids,
+};
 
 /// The flags that print a group's status even in a pipe.
-pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
+pub(super) const STATUS_FLAGS: [&str; 5] = ["status", "max", "max-age", "wait", "catch-up"];
 
 pub(super) fn wants_status(options: &Options) -> bool {
     options.has("topic") || STATUS_FLAGS.iter().any(|flag| options.has(flag))
@@ -30,6 +34,9 @@ pub(super) struct GroupSelection<'a> {
     admin: &'a Admin,
     /// Whether an error about a topic is fatal, as in Kafka's tool.
     stops_at_first_error: bool,
+    /// Whether the error for a missing group suggests another name. That lists all groups, so it is
+    /// not done for every sample.
+    pub(super) suggests_names: bool,
     pub(super) sampler: GroupSampler,
 }
 
@@ -53,6 +60,7 @@ impl<'a> GroupSelection<'a> {
             options,
             admin,
             stops_at_first_error: behavior.stops_at_first_error,
+            suggests_names: true,
             sampler: GroupSampler::new(detail),
         }
     }
@@ -82,19 +90,12 @@ impl<'a> GroupSelection<'a> {
         let admin = self.admin;
         let ids = selected_group_ids(self.options, admin, Kind::Consumer).await?;
         let mut groups = Vec::new();
-        for (id, described) in admin.describe_consumer_groups(&ids).await {
-            let error = match described {
-                Ok(group) if group.state == GroupState::Dead => ErrorCode::GroupIdNotFound.into(),
-                Ok(group) => {
-                    groups.push(group);
-                    continue;
-                }
-                Err(error) => error,
-            };
-
-            // Keep watching the other groups if this one does not exist.
-            if ids.len() == 1 || !error.is(ErrorCode::GroupIdNotFound) {
-                return Err(explain_error(admin, Kind::Consumer, &id, error).await);
+        for (id, described) in describe_existing(admin, &ids).await {
+            match described {
+                Ok(group) => groups.push(group),
+                // Keep watching the other groups if this one does not exist.
+                Err(error) if ids.len() > 1 && error.is(ErrorCode::GroupIdNotFound) => {}
+                Err(error) => return Err(self.explain(&id, error).await),
             }
         }
 
@@ -103,51 +104,43 @@ impl<'a> GroupSelection<'a> {
 
     /// Samples the selected groups, including share and streams groups.
     async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
-        let named: BTreeSet<&str> = self.options.values("group").into_iter().collect_set();
-        let topics: BTreeSet<&str> = self.options.values("topic").into_iter().collect_set();
+        let (options, admin) = (self.options, self.admin);
+        let are_named = options.has("group");
 
-        let (mut groups, list_error) = load::list(self.admin).await;
-        groups.retain(|group| {
-            if named.is_empty() {
-                group.has_consumer_protocol()
-            } else {
-                named.contains(group.name.as_str())
+        let mut groups = Vec::new();
+        let loaded = if are_named {
+            let ids = selected_group_ids(options, admin, Kind::Consumer).await?;
+            for (id, described) in load::named(admin, &ids).await {
+                match described {
+                    Ok(group) => groups.push(group),
+                    Err(error) => return Err(self.explain(&id, error).await),
+                }
             }
-        });
-
-        // A partial list is enough if it contains all the named groups.
-        let is_listed = |name: &str| {
-            groups
-                .binary_search_by(|group| group.name.as_str().cmp(name))
-                .is_ok()
+            load::offsets(admin, &mut groups).await
+        } else {
+            let (mut listed, list_error) = load::list(admin).await;
+            if let Some(error) = list_error {
+                return Err(error).context("cannot list the groups");
+            }
+            listed.retain(GroupStatus::has_consumer_protocol);
+            groups = require_included(options, listed, |group| &group.name)?;
+            load::load_members_and_offsets(admin, &mut groups).await
         };
-        let missing = named.iter().find(|name| !is_listed(name));
-        if let Some(error) = list_error
-            && (named.is_empty() || missing.is_some())
-        {
-            return Err(error).context("cannot list the groups");
-        }
-        if let Some(&name) = missing {
-            // An unlisted group may be unauthorized, so describe it to get the real error.
-            let described = self
-                .admin
-                .describe_consumer_groups(&[name.to_owned()])
-                .await;
-            let error = described
-                .into_values()
-                .find_map(Result::err)
-                .unwrap_or_else(|| ErrorCode::GroupIdNotFound.into());
-            return Err(explain_error(self.admin, Kind::Consumer, name, error).await);
-        }
+        loaded.context("cannot describe the groups")?;
 
-        load::load_members_and_offsets(self.admin, &mut groups)
-            .await
-            .context("cannot describe the groups")?;
+        let topics: BTreeSet<&str> = options.values("topic").into_iter().collect_set();
         if !topics.is_empty() {
-            groups.retain_mut(|group| group.retain_topics(&topics) || !named.is_empty());
+            groups.retain_mut(|group| group.retain_topics(&topics) || are_named);
         }
 
-        self.sampler.sample(self.admin, &mut groups).await;
+        self.sampler.sample(admin, &mut groups).await;
         Ok(groups)
+    }
+
+    async fn explain(&self, id: &str, error: ClientError) -> anyhow::Error {
+        if error.is(ErrorCode::GroupIdNotFound) && !self.suggests_names {
+            return Failure::new(format!("group '{id}' does not exist")).into();
+        }
+        explain_error(self.admin, Kind::Consumer, id, error).await
     }
 }

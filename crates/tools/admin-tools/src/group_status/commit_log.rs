@@ -9,7 +9,6 @@ use ottla_client::internal::lag::Scanner;
 use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::hash_code;
-use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::commits::{CommitTimes, MIN_COMMITS_FOR_INTERVAL};
 use super::group::GroupStatus;
@@ -27,8 +26,16 @@ struct CommitHistory {
     since_membership_change: usize,
 }
 
-/// The histories by group id, and then by the encoded topic and partition.
-type Histories = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>;
+/// What the offsets topic has about one group.
+#[derive(Default)]
+struct GroupHistory {
+    /// The commits by the encoded topic and partition.
+    partitions: BTreeMap<Vec<u8>, CommitHistory>,
+    membership_changed_ms: Option<i64>,
+}
+
+/// The histories by group id.
+type Histories = BTreeMap<Vec<u8>, GroupHistory>;
 
 /// Fills in the last commit times of groups without members. On failure they stay unknown.
 pub(super) async fn read_commit_times(
@@ -36,20 +43,13 @@ pub(super) async fn read_commit_times(
     scanner: &mut Scanner<'_>,
     groups: Vec<&mut GroupStatus>,
 ) {
-    if groups.is_empty() || scanner.denied.contains(CONSUMER_OFFSETS) {
-        return;
-    }
-
-    let (mut logs, error) = load::fetch_log_offsets(
+    let (mut logs, _) = load::fetch_log_offsets(
         admin,
         &[CONSUMER_OFFSETS.to_owned()],
         &|_| true,
         load::END_AND_START_QUERIES,
     )
     .await;
-    if error.is_some_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)) {
-        scanner.denied.insert(CONSUMER_OFFSETS.to_owned());
-    }
     let Some(logs) = logs
         .remove(CONSUMER_OFFSETS)
         .filter(|logs| !logs.is_empty())
@@ -72,7 +72,7 @@ pub(super) async fn read_commit_times(
             && !log.is_empty()
         {
             ranges.insert(partition, start.max(end - TAIL_RECORDS)..end);
-            histories.insert(group.name.clone().into_bytes(), BTreeMap::new());
+            histories.insert(group.name.clone().into_bytes(), GroupHistory::default());
         }
     }
 
@@ -89,8 +89,12 @@ pub(super) async fn read_commit_times(
             continue;
         }
 
-        let by_partition = histories.remove(group.name.as_bytes()).unwrap_or_default();
-        let mut latest = by_partition
+        let history = histories.remove(group.name.as_bytes()).unwrap_or_default();
+        // The last change of an empty group is the departure of its last member.
+        group.empty_since_ms = history.membership_changed_ms.or(group.empty_since_ms);
+
+        let mut latest = history
+            .partitions
             .into_values()
             .max_by_key(|history| history.commits.last_ms())
             .unwrap_or_default();
@@ -107,13 +111,13 @@ fn replay(record: &ConsumerRecord, histories: &mut Histories) -> Option<()> {
     let record_type = key.try_get_i16().ok()?;
     let length = key.try_get_u16().ok()?;
     let (group, partition) = key.split_at_checked(length.into())?;
-    let histories = histories.get_mut(group)?;
+    let group = histories.get_mut(group)?;
 
     // Types 0 and 1 are offset commits. The other types describe the group and its members.
     match (record_type, record.value.as_deref()) {
         (0 | 1, Some(value)) => {
             let offset = Some(value.get(2..)?.try_get_i64().ok()?);
-            let history = histories.entry(partition.to_vec()).or_default();
+            let history = group.partitions.entry(partition.to_vec()).or_default();
 
             // A commit that rewinds the offset is a reset.
             if offset >= history.offset {
@@ -124,10 +128,11 @@ fn replay(record: &ConsumerRecord, histories: &mut Histories) -> Option<()> {
             history.since_membership_change += 1;
         }
         (0 | 1, None) => {
-            histories.remove(partition);
+            group.partitions.remove(partition);
         }
         _ => {
-            for history in histories.values_mut() {
+            group.membership_changed_ms = Some(record.timestamp);
+            for history in group.partitions.values_mut() {
                 history.since_membership_change = 0;
             }
         }

@@ -1,10 +1,13 @@
 //! Formats a group's status as text, for both the terminal and the console.
 
 use ottla_cli::output::{Tone, or_dash};
+use ottla_client::admin::GroupState;
 use ottla_client::internal::lag::{NextRecord, Position};
+use ottla_wire::internal::Collect;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, PartitionStatus};
 use super::status::Status;
 use crate::counts::{pluralize, pluralize_with_commas};
@@ -12,10 +15,28 @@ use crate::counts::{pluralize, pluralize_with_commas};
 /// A diagnostic message about a group that its offsets and lag do not show.
 #[derive(Clone, Debug, Serialize)]
 pub struct Note {
-    /// `problem`, `warning` or `info`.
+    /// `warning` or `info`.
     pub severity: &'static str,
     pub message: String,
     pub advice: &'static str,
+}
+
+impl Note {
+    fn info(message: String, advice: &'static str) -> Note {
+        Note {
+            severity: "info",
+            message,
+            advice,
+        }
+    }
+
+    fn warning(message: String, advice: &'static str) -> Note {
+        Note {
+            severity: "warning",
+            message,
+            advice,
+        }
+    }
 }
 
 /// Formats a duration with its two largest units: `40s`, `2h 5m`.
@@ -43,17 +64,65 @@ impl GroupStatus {
     pub fn label(&self) -> &'static str {
         match self.status() {
             _ if !self.is_inspected => self.state.name(),
-            Status::Stalled => "Stalled",
-            Status::Stopped => "Stopped",
             Status::Blocked => "Blocked",
             _ if self.runs_without_members() => "Running",
             _ => self.state.name(),
         }
     }
 
+    /// Returns for how long a group with unread records has made no progress, as in `no members for
+    /// 4m 0s` or `offset unchanged for 4m 0s`.
+    pub fn idle_text(&self) -> Option<String> {
+        let (fact, ms) = match (self.status(), self.empty_since_ms) {
+            _ if !self.is_inspected => return None,
+            (Status::Stalled, _) => ("offset unchanged", self.stalled_partition()?.0),
+            (Status::Stopped | Status::Inactive, Some(since_ms))
+                if !self.commits_without_members() =>
+            {
+                ("no members", self.sampled_ms - since_ms)
+            }
+            (Status::Stopped, _) => ("no commit", self.last_commit_age_ms()?),
+            _ => {
+                let (ms, _) = self.uncommitted_partition()?;
+                (ms >= MIN_TIMEOUT_MS).then_some(("no first commit", ms))?
+            }
+        };
+        Some(format!("{fact} for {}", duration_text(ms)))
+    }
+
+    /// Returns a string such as `5s behind the newest record`, if that record is itself old.
+    pub(crate) fn behind_newest_text(&self) -> Option<String> {
+        let ms = self.behind_newest_ms?;
+        (self.lag_ms()? - ms >= MIN_TIMEOUT_MS)
+            .then(|| format!("{} behind the newest record", duration_text(ms)))
+    }
+
+    /// Returns a string such as `no member reads topic 'v1'`, for a topic with lag. A group keeps
+    /// the offsets of the topics that its application has left.
+    pub(crate) fn unassigned_topic_text(&self) -> Option<String> {
+        let assigned = self
+            .members()
+            .iter()
+            .flat_map(|member| &member.assignment)
+            .map(|partition| &partition.topic)
+            .collect_set();
+        // During a rebalance, members lack topics that they subscribe to.
+        if assigned.is_empty() || self.state != GroupState::Stable {
+            return None;
+        }
+
+        let (partition, _) = self
+            .partitions
+            .iter()
+            .filter(|(partition, it)| {
+                !assigned.contains(&partition.topic) && it.position.unread() > Some(0)
+            })
+            .max_by_key(|(_, it)| it.position.unread())?;
+        Some(format!("no member reads topic '{}'", partition.topic))
+    }
+
     pub fn tone(&self) -> Tone {
         match self.status() {
-            Status::Stalled | Status::Stopped => Tone::Bad,
             Status::CaughtUp => Tone::Good,
             Status::Active if self.rates().seconds_to_catch_up == Some(0.0) => Tone::Good,
             _ if self.unread().unwrap_or(0) == 0 => Tone::Quiet,
@@ -79,6 +148,9 @@ impl GroupStatus {
         }
         if self.is_inspected && self.deleted() > 0 {
             summary += &format!(", {} deleted", self.deleted());
+        }
+        if let Some(idle) = self.idle_text() {
+            summary += &format!(", {idle}");
         }
         summary
     }
@@ -135,38 +207,34 @@ impl GroupStatus {
         notes.extend(self.unknown_lag_notes());
         notes.extend(self.unknown_age_note());
         notes.extend(self.no_members_note(status));
+
+        if let Some(text) = self.unassigned_topic_text() {
+            notes.push(Note::info(
+                format!("This group has members, but {text}."),
+                "",
+            ));
+        }
+        if let Some(text) = self.behind_newest_text() {
+            notes.push(Note::info(format!("By the timestamps, it is {text}."), ""));
+        }
         notes
     }
 
     fn no_progress_note(&self, status: Status) -> Option<Note> {
-        match status {
-            Status::Stalled => {
-                let (ms, partition) = self.stalled_partition()?;
-                let message = format!(
-                    "This group is stalled: its offset in {partition} has not moved for {}.",
-                    duration_text(ms)
-                );
-                Some(Note {
-                    severity: "problem",
-                    message,
-                    advice: "Check its next record and the application's logs.",
-                })
-            }
-            Status::Stopped => {
-                let ago = duration_text(self.last_commit_age_ms()?);
-                let message = format!(
-                    "This group has stopped: it has unread records, and its last commit was {ago} \
-                     ago."
-                );
-                Some(Note {
-                    severity: "warning",
-                    message,
-                    advice: "Restart its application, or delete the group if it is no longer \
-                             needed.",
-                })
-            }
-            _ => None,
-        }
+        let message = if status == Status::Stalled {
+            let (ms, partition) = self.stalled_partition()?;
+            format!(
+                "Its offset in {partition} has been unchanged for {}, with records to read.",
+                duration_text(ms)
+            )
+        } else {
+            let (ms, partition) = self.uncommitted_partition()?;
+            format!(
+                "Its members have never committed in {partition}, although a record arrived {} ago.",
+                duration_text(ms)
+            )
+        };
+        Some(Note::info(message, ""))
     }
 
     fn transaction_note(&self, status: Status) -> Option<Note> {
@@ -186,11 +254,10 @@ impl GroupStatus {
 
     fn deleted_records_note(&self) -> Option<Note> {
         let text = self.deleted_records_text()?;
-        Some(Note {
-            severity: "warning",
-            message: format!("{}{}.", text[..1].to_uppercase(), &text[1..]),
-            advice: "Its auto.offset.reset decides where it continues.",
-        })
+        Some(Note::warning(
+            format!("{}{}.", text[..1].to_uppercase(), &text[1..]),
+            "Its auto.offset.reset decides where it continues.",
+        ))
     }
 
     /// Returns the reasons why the lag may be higher than it seems.
@@ -202,19 +269,14 @@ impl GroupStatus {
             let message = format!("This group has committed past the end of {partitions}.");
             let advice = "The topic was created again or has lost records, and the group may skip \
                           new ones. Reset its offsets.";
-            notes.push(Note {
-                severity: "warning",
-                message,
-                advice,
-            });
+            notes.push(Note::warning(message, advice));
         }
 
         if let Some(partitions) = self.partition_count_text(|it| it.log.end.is_none()) {
-            notes.push(Note {
-                severity: "warning",
-                message: format!("The lag in {partitions} is unknown."),
-                advice: "No leader has responded, or you may not describe the topic.",
-            });
+            notes.push(Note::warning(
+                format!("The lag in {partitions} is unknown."),
+                "No leader has responded, or you may not describe the topic.",
+            ));
         }
 
         if let Some(topic) = self.uncommitted.keys().next()
@@ -230,11 +292,7 @@ impl GroupStatus {
                 "The lag leaves out {partitions} of '{topic}'{others}, where the group has never \
                  committed."
             );
-            notes.push(Note {
-                severity: "warning",
-                message,
-                advice: "",
-            });
+            notes.push(Note::warning(message, ""));
         }
 
         notes
@@ -244,19 +302,14 @@ impl GroupStatus {
         let is_unknown = |it: &Position| it.next == NextRecord::Unknown && it.unread() > Some(0);
         let partitions = self.partition_count_text(is_unknown)?;
 
-        Some(Note {
-            severity: "info",
-            message: format!("The age of the next record is unknown in {partitions}."),
-            advice: "Fetching it needs Read on the topic, and is skipped if it takes too long.",
-        })
+        Some(Note::info(
+            format!("The age of the next record is unknown in {partitions}."),
+            "Fetching it needs Read on the topic, and is skipped if it takes too long.",
+        ))
     }
 
     fn no_members_note(&self, status: Status) -> Option<Note> {
-        let is_relevant = match status {
-            Status::Stopped => false,
-            Status::CaughtUp => self.commits.interval_ms().is_some(),
-            _ => true,
-        };
+        let is_relevant = status != Status::CaughtUp || self.commits.interval_ms().is_some();
         if !is_relevant || !self.commits_without_members() {
             return None;
         }
@@ -271,11 +324,7 @@ impl GroupStatus {
         } else {
             "It is unknown whether an application is running."
         };
-        Some(Note {
-            severity: "info",
-            message,
-            advice,
-        })
+        Some(Note::info(message, advice))
     }
 
     /// Returns a string such as `3 partitions`, or `None` if the condition applies to none.
@@ -309,6 +358,7 @@ impl GroupStatus {
             "status": self.status().name(),
             "unread": self.lag().total,
             "lagSeconds": ms_to_seconds(self.lag_ms()),
+            "secondsBehindNewest": ms_to_seconds(self.behind_newest_ms),
             "deletedUnread": self.deleted(),
             "commitsWithoutMembers": self.commits_without_members(),
             "secondsSinceCommit": ms_to_seconds(self.last_commit_age_ms()),

@@ -45,6 +45,11 @@ pub struct PartitionStatus {
     /// The transaction that blocks the group on this partition, if its coordinator identified it.
     pub(super) transaction: Option<OpenTransaction>,
     pub(super) stall: Option<StallPeriod>,
+    /// When records first arrived while the partition had a member but no committed offset.
+    pub(super) uncommitted_since_ms: Option<i64>,
+    /// The number of offsets before the next record, if compaction has removed some of them. Only
+    /// lag checks look it up.
+    pub(crate) compacted: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -56,13 +61,18 @@ pub struct GroupStatus {
     pub state: GroupState,
     /// `None` until the group has been described.
     pub members: Option<Vec<Member>>,
-    /// The partitions that have a committed offset or a member, in order.
+    /// The partitions that have a member or a stored offset, even a negative one, in order.
     pub partitions: Vec<(TopicPartition, PartitionStatus)>,
     /// For each topic, the number of partitions that may have records but have no committed offset.
-    pub(super) uncommitted: BTreeMap<String, usize>,
+    pub(crate) uncommitted: BTreeMap<String, usize>,
     /// Whether the first unread records were fetched. If false, only offsets are known.
     pub(crate) is_inspected: bool,
     pub sampled_ms: i64,
+    /// When the last member left, if that is known.
+    pub(super) empty_since_ms: Option<i64>,
+    /// The largest difference in time between a partition's next record and its newest one. It is
+    /// looked up only if the next record is old.
+    pub(super) behind_newest_ms: Option<i64>,
     pub(super) commits: CommitTimes,
     pub(super) trend: Trend,
 }
@@ -111,6 +121,8 @@ impl GroupStatus {
             uncommitted: BTreeMap::new(),
             is_inspected: false,
             sampled_ms: SystemClock::new().now_ms(),
+            empty_since_ms: None,
+            behind_newest_ms: None,
             commits: CommitTimes::default(),
             trend: Trend::default(),
         }

@@ -15,6 +15,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::group::{GroupStatus, Member, PartitionStatus};
+use crate::group_tools::describe_existing;
 use crate::streams_groups::offsets::member_partitions;
 
 /// The log offsets of each topic, indexed by partition.
@@ -66,6 +67,51 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
     (groups.collect(), first_error)
 }
 
+/// Describes groups of any type, without offsets, and without a request about any other group.
+pub(crate) async fn named(admin: &Admin, names: &[String]) -> Results<String, GroupStatus> {
+    let mut groups = Results::new();
+    for (name, described) in describe_existing(admin, names).await {
+        let group = match described {
+            Ok(group) => Ok(group.into()),
+            Err(error) => of_other_type(admin, &name, &error).await.ok_or(error),
+        };
+        groups.insert(name, group);
+    }
+    groups
+}
+
+/// Returns whether a group that fails to be described as a consumer group with this error can still
+/// be described as a classic one: it has another protocol, malformed assignments or an empty id.
+fn is_classic_only(error: &ClientError) -> bool {
+    error.is(ErrorCode::InconsistentGroupProtocol)
+        || error.is(ErrorCode::UnknownServerError)
+        || error.is(ErrorCode::InvalidGroupId)
+}
+
+/// Describes a group that could not be described as a consumer group because of `error`.
+async fn of_other_type(admin: &Admin, name: &str, error: &ClientError) -> Option<GroupStatus> {
+    let kinds: &[GroupType] = if error.is(ErrorCode::GroupIdNotFound) {
+        &[GroupType::Share, GroupType::Streams]
+    } else if is_classic_only(error) {
+        &[GroupType::Classic]
+    } else {
+        &[]
+    };
+
+    for &kind in kinds {
+        let group = GroupStatus::new(name.into(), kind, "unknown".into(), GroupState::Unknown);
+        let mut described = describe(admin, std::slice::from_ref(&group)).await;
+        if let Ok((state, members)) = described.remove(name)? {
+            return Some(GroupStatus {
+                state,
+                members: Some(members),
+                ..group
+            });
+        }
+    }
+    None
+}
+
 impl GroupStatus {
     /// Returns whether the members are consumers rather than, for example, Connect workers.
     pub(crate) fn has_consumer_protocol(&self) -> bool {
@@ -94,8 +140,7 @@ async fn describe(
     });
     for (name, group) in admin.describe_consumer_groups(&consumers).await {
         match group {
-            // The assignments cannot be decoded; describe it as a classic group to get its state.
-            Err(error) if error.is(ErrorCode::UnknownServerError) => classic.push(name),
+            Err(error) if is_classic_only(&error) => classic.push(name),
             group => {
                 let described = group
                     .map(GroupStatus::from)
@@ -197,9 +242,9 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
     let mut result = Ok(());
     for group in groups {
         let mut partitions = BTreeMap::<TopicPartition, PartitionStatus>::new();
-        let mut add = |partition, offset, leader_epoch, share_lag| {
+        let mut add = |partition, committed, leader_epoch, share_lag| {
             let position = Position {
-                committed: Some(offset),
+                committed,
                 share_lag,
                 ..Position::default()
             };
@@ -216,13 +261,21 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
             share_offsets.remove(&group.name),
         ) {
             (Some(Ok(offsets)), _) => {
-                for (partition, it) in successful_results(offsets) {
-                    add(partition, it.offset, it.leader_epoch, None);
+                // A negative offset, which KafkaJS commits for a reset, means that there is none.
+                // Kafka's tool still lists the partition.
+                for (partition, it) in offsets {
+                    match it {
+                        Ok(Some(it)) => add(partition, Some(it.offset), it.leader_epoch, None),
+                        Ok(None) => add(partition, None, None, None),
+                        Err(_) => {}
+                    }
                 }
             }
             (_, Some(Ok(offsets))) => {
-                for (partition, it) in successful_results(offsets) {
-                    add(partition, it.start_offset, None, it.lag);
+                for (partition, it) in offsets {
+                    if let Ok(Some(it)) = it {
+                        add(partition, Some(it.start_offset), None, it.lag);
+                    }
                 }
             }
             (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first_error(&mut result, error),
@@ -237,14 +290,6 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
         group.partitions = partitions.into_iter().collect();
     }
     result
-}
-
-fn successful_results<T>(
-    offsets: Results<TopicPartition, Option<T>>,
-) -> impl Iterator<Item = (TopicPartition, T)> {
-    offsets
-        .into_iter()
-        .filter_map(|(partition, offset)| Some((partition, offset.ok()??)))
 }
 
 /// Returns the offsets of the wanted partitions that have a leader, and the first error.

@@ -1,4 +1,4 @@
-//! Group status: lag, progress and the cause of any stall. `lag`, `kafka-consumer-groups`,
+//! Group status: lag, progress and what a group waits for. `lag`, `kafka-consumer-groups`,
 //! `browse`, `topics describe`, resets, `copy` and the console all use it.
 //!
 //! `load` reads members and offsets, and `update` adds data from record fetches and earlier
@@ -6,9 +6,13 @@
 //! computed in the client crate, which the broker's metrics use too.
 //!
 //! Invariant: only Kafka's protocol is used, and a value that cannot be determined is `None`.
+//!
+//! Invariant: text states what was observed. It never calls a group stalled or stopped, because a
+//! healthy application may commit rarely, or run only now and then.
 
 pub mod commit_log;
 pub mod commits;
+pub(crate) mod compaction;
 pub mod explain;
 pub mod group;
 pub mod load;

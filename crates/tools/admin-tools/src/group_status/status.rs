@@ -75,7 +75,7 @@ impl GroupStatus {
     }
 
     /// Returns the time since the last commit of a group without members.
-    pub(super) fn last_commit_age_ms(&self) -> Option<i64> {
+    pub(crate) fn last_commit_age_ms(&self) -> Option<i64> {
         Some((self.sampled_ms - self.commits.last_ms()?).max(0))
     }
 
@@ -97,6 +97,17 @@ impl GroupStatus {
             .filter(|(ms, _)| *ms >= self.commits.timeout_ms())
     }
 
+    /// Returns for how long records have been arriving in a partition where no member has ever
+    /// committed, and that partition.
+    pub fn uncommitted_partition(&self) -> Option<(i64, &TopicPartition)> {
+        self.partitions
+            .iter()
+            .filter_map(|(partition, it)| {
+                Some((self.sampled_ms - it.uncommitted_since_ms?, partition))
+            })
+            .max()
+    }
+
     /// Returns whether a transaction has blocked the group for at least the stall timeout.
     pub fn is_blocked_for_long(&self) -> bool {
         let age_ms = self
@@ -112,9 +123,14 @@ impl GroupStatus {
                 stall.began_earlier && self.sampled_ms - stall.since_ms < MIN_TIMEOUT_MS
             })
         };
-        self.partitions
-            .iter()
-            .any(|(_, it)| it.member.is_some() && is_undecided(it))
+        let awaits_first_commit = self
+            .uncommitted_partition()
+            .is_some_and(|(ms, _)| ms < MIN_TIMEOUT_MS);
+        awaits_first_commit
+            || self
+                .partitions
+                .iter()
+                .any(|(_, it)| it.member.is_some() && is_undecided(it))
     }
 
     /// Returns whether retention deleted records that a running group had not read. A single offset

@@ -1,5 +1,6 @@
 //! Tests for status and trend, on samples with a simulated clock.
 
+use ottla_cli::output::Tone;
 use ottla_client::admin::{GroupState, GroupType};
 use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -301,4 +302,59 @@ fn durations_have_two_units() {
         [200, 40_000, 65_000, 7_500_000, 180_000_000].map(duration_text),
         ["1s", "40s", "1m 5s", "2h 5m", "2d 2h"]
     );
+}
+
+#[test]
+fn a_lack_of_progress_is_stated_as_a_fact() {
+    let member = sample_every_second(true, 240, |_| (10, 12, record(10, 0)));
+    let job = sample_every_second(false, 250, |second| (second.min(10), 100, record(50, 0)));
+    assert_eq!((member[59].idle_text(), job[30].idle_text()), (None, None));
+
+    let mut left = GroupStatus {
+        is_inspected: true,
+        ..group("g", &[(Some(10), 12)])
+    };
+    let never_seen_with_members = finish_sample(left.clone(), None, 0);
+    assert_eq!(never_seen_with_members.idle_text(), None);
+    for (previous, second) in [(Some(&member[0]), 1), (None, 121), (None, 241)] {
+        left = finish_sample(left.clone(), previous.or(Some(&left)), second);
+    }
+
+    for (group, status, fact) in [
+        (&member[240], Status::Stalled, "offset unchanged for 4m 0s"),
+        (&job[250], Status::Stopped, "no commit for 4m 0s"),
+        (&left, Status::Inactive, "no members for 4m 0s"),
+    ] {
+        assert_eq!(group.status(), status);
+        assert!(group.summary().ends_with(fact), "{}", group.summary());
+        assert_ne!(group.tone(), Tone::Bad);
+
+        let text = format!("{} {:?}", group.summary(), group.notes()).to_lowercase();
+        for word in ["stalled", "stopped", "restart", "delete", "problem"] {
+            assert!(!text.contains(word), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_missing_first_commit_counts_from_the_arrival_of_a_record() {
+    let mut previous = None;
+    let mut observe = |second, committed, end| {
+        let mut group = group("g", &[(committed, end)]);
+        group.is_inspected = true;
+        (group.members, group.partitions[0].1.member) = (Some(vec![Member::default()]), Some(0));
+
+        let group = finish_sample(group, previous.as_ref(), second);
+        let group = previous.insert(group);
+        (group.may_be_stalled(), group.idle_text())
+    };
+
+    assert_eq!(observe(0, None, 5), (false, None));
+    assert_eq!(observe(100, None, 5), (false, None));
+    assert_eq!(observe(101, None, 6), (true, None));
+    assert_eq!(
+        observe(161, None, 6),
+        (false, Some("no first commit for 1m 0s".to_owned()))
+    );
+    assert_eq!(observe(162, Some(6), 6), (false, None));
 }

@@ -5,12 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupType, ListTransactionsFilter};
+use ottla_client::admin::{Admin, GroupType, IsolationLevel, ListTransactionsFilter, OffsetSpec};
 use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
+use ottla_wire::protocol::acls::AclOperation;
+use ottla_wire::protocol::messages::MetadataRequest;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use tokio::time::timeout;
 
 use super::commit_log;
@@ -59,10 +63,18 @@ pub async fn update(
     }
 
     if let Some(lookups) = lookups {
-        lookups.next_records(admin, groups).await;
-
         let limit = with_latency_allowance(admin.cluster(), lookups.timeout);
+        let to_fetch = groups
+            .iter()
+            .flat_map(|group| &group.partitions)
+            .filter(|(_, it)| it.position.unread() > Some(0))
+            .map(|(partition, _)| partition.topic.as_str())
+            .collect_set();
+        let _ = timeout(limit, lookups.check_read_access(admin, to_fetch)).await;
+
+        lookups.next_records(admin, groups).await;
         let _ = timeout(limit, lookup_transactions(admin, groups)).await;
+        let _ = timeout(limit, lookup_newest_records(admin, groups)).await;
 
         let may_be_committing = groups
             .iter_mut()
@@ -78,6 +90,34 @@ pub async fn update(
 }
 
 impl LookupLimits {
+    /// Adds the topics that the user may describe but not read to `denied`. Brokers log a denied
+    /// fetch, but not this question.
+    async fn check_read_access(&mut self, admin: &Admin, mut topics: BTreeSet<&str>) -> Option<()> {
+        topics.retain(|topic| !self.denied.contains(*topic));
+        topics.first()?;
+
+        let topics = topics.into_iter().map(|name| MetadataRequestTopic {
+            name: Some(name.to_owned()),
+            ..Default::default()
+        });
+        let request = MetadataRequest {
+            topics: Some(topics.collect()),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+
+        for topic in admin.cluster().send_to_any(&request).await.ok()?.topics {
+            let allows =
+                |it: AclOperation| topic.topic_authorized_operations & (1 << it.code()) != 0;
+            // A broker that omits even Describe does not report the operations.
+            if allows(AclOperation::Describe) && !allows(AclOperation::Read) {
+                self.denied.extend(topic.name);
+            }
+        }
+        Some(())
+    }
+
     /// Fetches the next unread records, prioritizing each group's largest lag and possible stalls.
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let mut first = Vec::new();
@@ -111,12 +151,62 @@ impl LookupLimits {
                 && it.kind != GroupType::Share
                 && it.commits.needs_check(it.sampled_ms)
         });
+        if groups.is_empty() || self.denied.contains(CONSUMER_OFFSETS) {
+            return;
+        }
 
-        // Use the short timeout even for a lag check, whose result does not depend on this.
+        // Use the short timeout even for a lag check, which can do without the commit times.
         let limit = with_latency_allowance(admin.cluster(), self.timeout.min(REPORT_TIMEOUT));
-        let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
-        let read = commit_log::read_commit_times(admin, &mut scanner, groups);
+        let read = async {
+            // Brokers log a request that names a hidden topic, but not a request for all topics.
+            let is_visible = || admin.cluster().metadata().topic(CONSUMER_OFFSETS).is_some();
+            if !is_visible() && admin.list_topics().await.is_ok() && !is_visible() {
+                self.denied.insert(CONSUMER_OFFSETS.to_owned());
+            }
+            self.check_read_access(admin, [CONSUMER_OFFSETS].into())
+                .await;
+
+            if !self.denied.contains(CONSUMER_OFFSETS) {
+                let mut scanner =
+                    Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
+                commit_log::read_commit_times(admin, &mut scanner, groups).await;
+            }
+        };
         let _ = timeout(2 * limit, read).await;
+    }
+}
+
+/// Compares old unread records with the newest ones, which needs Kafka 3.0. Producers choose the
+/// timestamps, so an old record may have been written a moment ago.
+async fn lookup_newest_records(admin: &Admin, groups: &mut [GroupStatus]) {
+    let groups: Vec<_> = groups
+        .iter_mut()
+        .filter(|it| it.behind_newest_ms.is_none())
+        .collect();
+    let mut specs = BTreeMap::new();
+    for group in &groups {
+        for (partition, it) in &group.partitions {
+            if it.position.lag_ms(group.sampled_ms) >= Some(MIN_TIMEOUT_MS) {
+                specs.insert(partition.clone(), OffsetSpec::MaxTimestamp);
+            }
+        }
+    }
+    if specs.is_empty() {
+        return;
+    }
+
+    let newest = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await;
+    for group in groups {
+        let distances = group.partitions.iter().filter_map(|(partition, it)| {
+            let newest_ms = newest.get(partition)?.as_ref().ok()?.timestamp;
+            let NextRecord::Readable(next) = it.position.next else {
+                return None;
+            };
+            Some(newest_ms.saturating_sub(next.timestamp?).max(0))
+        });
+        group.behind_newest_ms = distances.max();
     }
 }
 
@@ -194,9 +284,21 @@ impl GroupStatus {
             if it.position.next == before.position.next {
                 it.transaction.clone_from(&before.transaction);
             }
+
+            // Records that were there before do not count: the consumer may have begun at the end.
+            if it.member.is_some() && it.position.committed.is_none() {
+                let stable_offsets = before.position.log.stable.zip(it.position.log.stable);
+                let has_grown = stable_offsets.is_some_and(|(old, new)| new > old);
+                it.uncommitted_since_ms =
+                    before.uncommitted_since_ms.or(has_grown.then_some(now_ms));
+            }
         }
 
         self.sampled_ms = now_ms;
+        self.behind_newest_ms = previous
+            .filter(|previous| previous.positions().eq(self.positions()))
+            .and_then(|previous| previous.behind_newest_ms);
+
         if let Some(previous) = previous
             && self.members().is_empty()
             && now_ms - previous.sampled_ms <= MAX_SAMPLE_INTERVAL_MS
@@ -205,6 +307,12 @@ impl GroupStatus {
             if has_advanced {
                 self.commits.add(now_ms);
             }
+
+            // If an offset has advanced, a member may have come and gone between the samples.
+            self.empty_since_ms = match previous.members() {
+                [] => previous.empty_since_ms.filter(|_| !has_advanced),
+                _ => Some(now_ms),
+            };
         }
     }
 

@@ -12,13 +12,12 @@ use ottla_cli::java_exception::exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState};
-use ottla_wire::internal::Collect;
+use ottla_client::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::behavior::Behavior;
-use super::{Kind, explain_error, list_all, stop_members_hint};
+use super::{Kind, explain_error, stop_members_hint};
 
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
     groups
@@ -87,13 +86,14 @@ pub(crate) async fn delete(
     ids: &[String],
     also: &str,
 ) -> anyhow::Result<Option<DeletionResult>> {
-    let mut failed = match kind {
-        Kind::Consumer if behavior.protects_other_group_types => {
-            find_non_consumer_groups(admin, ids).await
+    let mut failed = BTreeMap::new();
+    if kind != Kind::Consumer || behavior.protects_other_group_types {
+        for (id, members) in kind.count_members(admin, ids).await {
+            if let Some(refusal) = refusal(kind, &id, members) {
+                failed.insert(id, refusal);
+            }
         }
-        Kind::Consumer => BTreeMap::new(),
-        Kind::Share | Kind::Streams => find_undeletable(admin, kind, ids).await?,
-    };
+    }
     let ids: Vec<String> = ids
         .iter()
         .filter(|id| !failed.contains_key(*id))
@@ -133,84 +133,38 @@ pub(crate) async fn delete(
     Ok(Some(DeletionResult { deleted, failed }))
 }
 
-/// Rejects share and streams groups. Kafka's `kafka-consumer-groups` would delete them too.
-async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
-    let described = Kind::Consumer.count_members(admin, ids).await;
-    let is_unknown = |id: &&String| match described.get(*id) {
-        Some(Err(error)) => error.is(ErrorCode::GroupIdNotFound),
-        _ => false,
-    };
-    let unknown: Vec<String> = ids.iter().filter(is_unknown).cloned().collect();
-
-    let mut found = BTreeMap::new();
-    for kind in [Kind::Share, Kind::Streams] {
-        for (id, members) in kind.count_members(admin, &unknown).await {
-            if members.is_ok() {
-                found.insert(id, ClientError::from(ErrorCode::GroupIdNotFound).into());
-            }
+/// Returns why a group must not be deleted, given the result of describing it. DeleteGroups accepts
+/// groups of any kind, so a group of another kind counts as missing.
+fn refusal(kind: Kind, id: &str, members: Result<usize, ClientError>) -> Option<DeleteError> {
+    let is_share = kind == Kind::Share;
+    let (error, kafka) = match members {
+        Err(error)
+            if error.is(ErrorCode::GroupIdNotFound)
+                || error.is(ErrorCode::GroupAuthorizationFailed) && kind != Kind::Consumer =>
+        {
+            let reason = if is_share {
+                "is not a share group"
+            } else {
+                "does not exist or is not a streams group"
+            };
+            let kafka = format!("java.lang.IllegalArgumentException: Group '{id}' {reason}.");
+            (error, kafka)
         }
-    }
-    found
-}
-
-/// Finds the groups that must not be deleted. DeleteGroups accepts groups of any kind, so Kafka's
-/// tools for share and streams groups check them first.
-async fn find_undeletable(
-    admin: &Admin,
-    kind: Kind,
-    ids: &[String],
-) -> anyhow::Result<BTreeMap<String, DeleteError>> {
-    let states: BTreeMap<String, Option<GroupState>> = list_all(admin, kind)
-        .await?
-        .into_iter()
-        .map(|group| (group.group_id, group.state))
-        .collect_map();
-
-    let refusals = ids
-        .iter()
-        .filter_map(|id| Some((id.clone(), refusal(kind, id, states.get(id))?)));
-    Ok(refusals.collect_map())
-}
-
-/// Returns why a share or streams group cannot be deleted. `state` is `None` if the group was not
-/// listed, and `Some(None)` if it was listed without a state.
-fn refusal(kind: Kind, id: &str, state: Option<&Option<GroupState>>) -> Option<DeleteError> {
-    let noun = kind.noun();
-    let title = if kind == Kind::Share {
-        "Share"
-    } else {
-        "Streams"
-    };
-
-    let (code, kafka) = match state {
-        Some(None | Some(GroupState::Empty)) => return None,
-        None if kind == Kind::Share => (
-            ErrorCode::GroupIdNotFound,
-            format!("java.lang.IllegalArgumentException: Group '{id}' is not a {noun} group."),
-        ),
-        None => (
-            ErrorCode::GroupIdNotFound,
-            format!(
-                "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a \
-                 {noun} group."
-            ),
-        ),
-        Some(Some(GroupState::Dead)) => (
-            ErrorCode::GroupIdNotFound,
-            format!("java.lang.IllegalStateException: {title} group '{id}' group state is DEAD."),
-        ),
-        Some(Some(_)) => (
-            ErrorCode::NonEmptyGroup,
-            format!(
+        // The broker decides about consumer groups, and about groups with hidden topics.
+        _ if kind == Kind::Consumer => return None,
+        Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => return None,
+        Err(error) => return Some(error.into()),
+        Ok(0) => return None,
+        Ok(_) => {
+            let title = if is_share { "Share" } else { "Streams" };
+            let kafka = format!(
                 "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is \
                  not EMPTY."
-            ),
-        ),
+            );
+            (ErrorCode::NonEmptyGroup.into(), kafka)
+        }
     };
-    Some(DeleteError {
-        error: code.into(),
-        kafka,
-    })
+    Some(DeleteError { error, kafka })
 }
 
 /// Prints which groups were deleted and why the others were not, and returns the exit code.

@@ -1,6 +1,6 @@
 //! Computes a group's total lag, and formats the heading of its table.
 
-use ottla_cli::output::{Tone, or_dash, paint, printable, split_by_width};
+use ottla_cli::output::{Tone, or_dash, paint, printable, split_by_width, wrap_words};
 use unicode_width::UnicodeWidthStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,5 +63,6 @@ pub(crate) fn heading(group: &str, summary: &str, width: Option<usize>, color: b
         .iter()
         .map(|piece| paint(piece, Tone::Strong, color))
         .collect();
+    let summary = wrap_words(summary, width.saturating_sub(2)).join("\n  ");
     format!("{}:{gap}{summary}", name.join("\n"))
 }

@@ -26,9 +26,13 @@ use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter, Results};
+use ottla_client::admin::{
+    Admin, ConsumerGroupDescription, GroupState, GroupType, ListGroupsFilter, Results,
+};
+use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::suggest;
 use ottla_wire::internal::SharedSort;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use behavior::Behavior;
@@ -118,7 +122,7 @@ impl Kind {
     async fn count_members(self, admin: &Admin, groups: &[String]) -> Results<String, usize> {
         match self {
             Kind::Consumer => {
-                let described = admin.describe_consumer_groups(groups).await;
+                let described = describe_existing(admin, groups).await;
                 map_results(described, |group| group.members.len())
             }
             Kind::Share => {
@@ -131,6 +135,21 @@ impl Kind {
             }
         }
     }
+}
+
+/// Describes consumer groups. A missing group is an error, although brokers before Kafka 4.0
+/// describe it as `Dead`.
+pub(crate) async fn describe_existing(
+    admin: &Admin,
+    ids: &[String],
+) -> Results<String, ConsumerGroupDescription> {
+    let mut described = admin.describe_consumer_groups(ids).await;
+    for result in described.values_mut() {
+        if matches!(result, Ok(group) if group.state == GroupState::Dead) {
+            *result = Err(ErrorCode::GroupIdNotFound.into());
+        }
+    }
+    described
 }
 
 fn map_results<T>(results: Results<String, T>, count: fn(T) -> usize) -> Results<String, usize> {
@@ -198,7 +217,7 @@ fn kafka_message(error: &anyhow::Error) -> String {
     java_exception::message(error)
 }
 
-/// Returns the groups that `--group` or `--all-groups` selects, sorted.
+/// Returns the groups that `--group`, or `--all-groups` with `--include`, selects, sorted.
 pub(crate) async fn group_ids(
     session: &Session,
     options: &Options,
@@ -227,23 +246,56 @@ pub(crate) async fn selected_group_ids(
         return Ok(ids);
     }
 
-    let groups = list_all(admin, kind).await?;
-    let mut ids: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
-    ids.shared_sort();
-    Ok(ids)
-}
-
-/// Lists the groups of one kind, and fails if any broker does not answer.
-async fn list_all(admin: &Admin, kind: Kind) -> anyhow::Result<Vec<GroupListing>> {
     let listed = admin
         .list_groups(&kind.filter())
         .await
         .map_err(java_exception::wrap_rethrown)?;
-
-    match listed.errors.into_iter().next() {
-        Some((_, error)) => Err(java_exception::wrap_rethrown(error)),
-        None => Ok(listed.groups),
+    if let Some((_, error)) = listed.errors.into_iter().next() {
+        return Err(java_exception::wrap_rethrown(error));
     }
+
+    let groups = listed.groups.into_iter().map(|group| group.group_id);
+    let mut ids = require_included(options, groups.collect(), |id| id)?;
+    ids.shared_sort();
+    Ok(ids)
+}
+
+/// Keeps the groups whose whole name matches an `--include` pattern, or all if there is none. Only
+/// the short commands have that flag.
+pub(crate) fn included<T>(
+    options: &Options,
+    groups: Vec<T>,
+    name: fn(&T) -> &str,
+) -> anyhow::Result<Vec<T>> {
+    let mut patterns = Vec::new();
+    for (_, expression) in options.occurrences(&["include"]) {
+        patterns.push(Pattern::whole(expression)?);
+    }
+
+    let mut kept = Vec::new();
+    for group in groups {
+        let mut is_included = patterns.is_empty();
+        for pattern in &patterns {
+            is_included |= pattern.is_match(name(&group))?;
+        }
+        kept.extend(is_included.then_some(group));
+    }
+    Ok(kept)
+}
+
+/// Does the same as [`included`], but fails if the patterns match no group.
+pub(crate) fn require_included<T>(
+    options: &Options,
+    groups: Vec<T>,
+    name: fn(&T) -> &str,
+) -> anyhow::Result<Vec<T>> {
+    let kept = included(options, groups, name)?;
+    if kept.is_empty() && !options.occurrences(&["include"]).is_empty() {
+        let failure = Failure::new("no group matches --include")
+            .advise("the regular expression must match a whole name, as in 'billing-.*'");
+        return Err(failure.into());
+    }
+    Ok(kept)
 }
 
 /// Returns advice for a group whose offsets cannot be changed while it has members.
@@ -283,11 +335,14 @@ async fn explain_missing_group(
     id: &str,
     error: &ClientError,
 ) -> Failure {
-    let listed = admin
-        .list_groups(&ListGroupsFilter::default())
-        .await
-        .unwrap_or_default()
-        .groups;
+    // Old brokers log a denial for each group that a listing hides, which a hint is not worth.
+    // Those that serve ConsumerGroupDescribe do not, and only they have share and streams groups.
+    let mut listed = Vec::new();
+    if let Ok(true) = admin.cluster().serves(ApiKey::ConsumerGroupDescribe).await
+        && let Ok(all) = admin.list_groups(&ListGroupsFilter::default()).await
+    {
+        listed = all.groups;
+    }
 
     if let Some(group) = listed.iter().find(|group| group.group_id == id) {
         let (noun, tool) = match group.type_ {
@@ -311,6 +366,9 @@ async fn explain_missing_group(
 
     let failure = Failure::new(format!("group '{id}' does not exist")).caused_by(error);
     match suggest::closest(id, same_kind.map(|group| group.group_id.as_str())) {
+        _ if kind == Kind::Consumer && id.contains('*') => {
+            failure.advise("names are literal; 'ottla groups' and 'ottla lag' take --include REGEX")
+        }
         Some(closest) => failure.advise(format!("did you mean '{closest}'?")),
         None => failure,
     }

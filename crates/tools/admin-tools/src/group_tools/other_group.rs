@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::behavior::Behavior;
 use super::partitions::named_partitions;
-use super::{Kind, explain_error};
+use super::{Kind, describe_existing, explain_error};
 
 pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
@@ -52,7 +52,7 @@ pub async fn offsets(
 ) -> anyhow::Result<Offsets> {
     let mut offsets = all_offsets(admin, group).await?;
     if offsets.is_empty() {
-        let mut described = admin.describe_consumer_groups(&[group.to_owned()]).await;
+        let mut described = describe_existing(admin, &[group.to_owned()]).await;
         return Err(match described.remove(group) {
             Some(Err(error)) => explain_error(admin, Kind::Consumer, group, error).await,
             _ => Failure::new(format!("group '{group}' has no offsets")).into(),

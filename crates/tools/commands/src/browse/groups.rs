@@ -229,8 +229,11 @@ impl Groups {
             return "Describing the group…".to_owned();
         };
         let (members, partitions) = (group.members().len() as i64, group.partitions.len() as i64);
+        let idle = group
+            .idle_text()
+            .map_or(String::new(), |it| format!(", {it}"));
         format!(
-            "{}, {}, {}",
+            "{}, {}, {}{idle}",
             group.label(),
             pluralize(members, "member"),
             pluralize(partitions, "partition")

@@ -1,7 +1,9 @@
 //! `ottla groups` and `ottla lag`, the short forms of `kafka-groups` and `kafka-consumer-groups`.
 
+use clap::Arg;
 use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
+use ottla_wire::common::pattern::Pattern;
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
@@ -25,10 +27,10 @@ pub(super) const LIST: ShortCommand = ShortCommand {
     tool: &ottla_admin_tools::groups::TOOL,
     action: Some("list"),
     flags: Flags::Only(&["Which groups"]),
-    own_flags: Vec::new,
+    own_flags: || vec![include_flag().help_heading("Which groups")],
     letters: &[],
     examples: &[("--consumer", "--list --consumer")],
-    translate: |_| Ok(()),
+    translate: |args| check_patterns(args),
 };
 
 pub(super) const DESCRIBE: ShortCommand = ShortCommand {
@@ -48,7 +50,10 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     ]),
     // Redefine `--state` without a value, so that it does not consume a group name.
     own_flags: || {
-        vec![flag("state", "Show the state of each group").help_heading("List and describe")]
+        vec![
+            include_flag(),
+            flag("state", "Show the state of each group").help_heading("List and describe"),
+        ]
     },
     letters: &[('g', "group"), ('w', "watch"), ('v', "verbose")],
     examples: &[
@@ -68,7 +73,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
     operands: &[GROUP],
     action: Some("reset-offsets"),
     flags: Flags::Only(&["Groups and topics", "Reset offsets"]),
-    own_flags: Vec::new,
+    own_flags: || vec![include_flag()],
     letters: &[('g', "group"), ('t', "topic")],
     examples: &[
         (
@@ -81,6 +86,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
         ),
     ],
     translate: |args| {
+        select_by_pattern(args)?;
         take_one_group(args)?;
         if !args.has_any(&["topic", "all-topics", "from-file"]) {
             args.set("all-topics");
@@ -99,6 +105,7 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
     letters: &[],
     examples: &[("readers --dry-run", "--delete --group readers --dry-run")],
     translate: |args| {
+        select_by_pattern(args)?;
         args.move_operands_to_flag("group", "GROUP")?;
         args.require(&["group", "all-groups"], "GROUP")
     },
@@ -114,6 +121,7 @@ pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
+    own_flags: Vec::new,
     examples: &[(
         "readers -t orders --dry-run",
         "--delete-offsets --group readers --topic orders --dry-run",
@@ -137,6 +145,7 @@ pub(super) const LAG: ShortCommand = ShortCommand {
     flags: Flags::Only(&["group", "all-groups", "verbose", "watch", "Check the lag"]),
     own_flags: || {
         vec![
+            include_flag(),
             value("topic", "TOPIC", "Show only this topic's groups and lag")
                 .help_heading("Groups and topics"),
         ]
@@ -157,7 +166,7 @@ pub(super) const LAG: ShortCommand = ShortCommand {
     ],
     translate: |args| {
         take_groups(args)?;
-        if !args.has("group") {
+        if !args.has_any(&["group", "all-groups"]) {
             args.set("all-groups");
         }
         Ok(())
@@ -176,7 +185,39 @@ fn take_groups(args: &mut ShortArgs) -> Result<(), Usage> {
         }
     }
 
+    select_by_pattern(args)?;
     args.move_operands_to_flag("group", "GROUP")
+}
+
+fn include_flag() -> Arg {
+    let help = "Select the groups whose whole name matches; can be repeated";
+    value("include", "REGEX", help).help_heading("Groups and topics")
+}
+
+fn check_patterns(args: &ShortArgs) -> Result<(), Usage> {
+    for expression in args.values("include") {
+        Pattern::whole(expression).map_err(|error| {
+            Usage(format!(
+                "'{expression}' is not a valid regular expression; {error}"
+            ))
+        })?;
+    }
+    Ok(())
+}
+
+/// Turns `--include` into a filter on `--all-groups`, so that a change needs the same confirmation.
+fn select_by_pattern(args: &mut ShortArgs) -> Result<(), Usage> {
+    if !args.has("include") {
+        return Ok(());
+    }
+    if args.has_any(&["group", "all-groups"]) || args.peek().is_some() {
+        return Err(Usage::new(
+            "--include cannot be used with a group or --all-groups",
+        ));
+    }
+
+    args.set("all-groups");
+    check_patterns(args)
 }
 
 /// Consumes one group. A second operand is likely an unquoted value: `--to-datetime -1d 12h`.

@@ -154,7 +154,6 @@ pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool
     let width = width.map_or(usize::MAX, |width| width.saturating_sub(2));
     for note in group.notes() {
         let tone = match note.severity {
-            "problem" => Tone::Bad,
             "warning" => Tone::Warning,
             _ => Tone::Quiet,
         };

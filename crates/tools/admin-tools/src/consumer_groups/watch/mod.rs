@@ -49,6 +49,7 @@ pub(super) async fn run(
     view.kafkas_order = behavior.orders_partitions_by_member;
 
     loop {
+        selection.suggests_names = view.is_new();
         let mut next_sample = pin!(async {
             ticks.tick().await;
             selection.sample().await

@@ -78,8 +78,11 @@ impl View {
             let time_to_catch_up = rates
                 .seconds_to_catch_up
                 .map(|seconds| duration_text((seconds * 1000.0) as i64));
+            let idle = group
+                .idle_text()
+                .map_or(String::new(), |it| format!(", {it}"));
             block += &format!(
-                "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}\n",
+                "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}{idle}\n",
                 group.name,
                 group.label(),
                 group.lag().text(),
