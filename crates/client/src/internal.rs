@@ -28,6 +28,7 @@ pub use crate::group::classic::{
 pub use crate::group::heartbeat::{
     HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error,
 };
+pub use crate::producer::partitioner::{KeyHash, KeyPartitioner};
 pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;

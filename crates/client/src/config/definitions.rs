@@ -152,6 +152,8 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "metrics.recording.level", clients: ALL, ty: Type::String, default: Some("INFO"), validator: Validator::OneOf(&["INFO", "DEBUG", "TRACE"]), effect: NO_METRICS },
     Definition { name: "metrics.sample.window.ms", clients: ALL, ty: Type::Long, default: Some("30000"), validator: Validator::AtLeast(0), effect: NO_METRICS },
     Definition { name: "partition.assignment.strategy", clients: CONSUMER, ty: Type::List, default: Some("org.apache.kafka.clients.consumer.RangeAssignor,org.apache.kafka.clients.consumer.CooperativeStickyAssignor"), validator: Validator::Any, effect: PropertyHandling::Applied },
+    // librdkafka's property, with the default that partitions as Java does.
+    Definition { name: "partitioner", clients: PRODUCER, ty: Type::String, default: Some("murmur2_random"), validator: Validator::OneOf(&["random", "consistent", "consistent_random", "murmur2", "murmur2_random", "fnv1a", "fnv1a_random"]), effect: PropertyHandling::Applied },
     Definition { name: "partitioner.adaptive.partitioning.enable", clients: PRODUCER, ty: Type::Boolean, default: Some("true"), validator: Validator::Any, effect: PropertyHandling::Applied },
     Definition { name: "partitioner.availability.timeout.ms", clients: PRODUCER, ty: Type::Long, default: Some("0"), validator: Validator::AtLeast(0), effect: PropertyHandling::Applied },
     Definition { name: "partitioner.class", clients: PRODUCER, ty: Type::Class, default: None, validator: Validator::Any, effect: PropertyHandling::Applied },

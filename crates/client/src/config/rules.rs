@@ -149,7 +149,17 @@ impl ClientConfig {
         Ok(())
     }
 
+    /// Returns whether one of Java's properties makes a producer partition without regard to keys.
+    pub(crate) fn ignores_keys(&self) -> bool {
+        self.boolean("partitioner.ignore.keys") || self.string("partitioner.class").is_some()
+    }
+
     pub(super) fn check_producer(&mut self) -> Result<(), ConfigError> {
+        if self.is_set("partitioner") && self.ignores_keys() {
+            let warning =
+                "partitioner has no effect with partitioner.class or partitioner.ignore.keys";
+            self.warnings.push(warning.to_owned());
+        }
         // Differs: Kafka 4.4 requires `client.rack` here, but older clients did not.
         if self.boolean("partitioner.rack.aware")
             && self.string("client.rack").is_none_or(str::is_empty)

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::ProducerRecord;
 use super::batch::{Batch, BatchResult, Callback, Delivery, Listeners, Outcome};
-use super::partitioner::{RoundRobin, StickyPartitioner, partition_for_key};
+use super::partitioner::{KeyPartitioner, RoundRobin, StickyPartitioner};
 use super::result_order::{FinishedBatch, ResultOrder};
 use super::sequences::{ProducerIdAndEpoch, REMEMBERED_BATCHES, Sequences};
 use super::transactions::Transactions;
@@ -36,7 +36,7 @@ pub(super) struct BatchConfig {
     pub(super) linger: Duration,
     pub(super) compression: Compression,
     pub(super) compression_level: Option<i32>,
-    pub(super) ignore_keys: bool,
+    pub(super) partitioner: KeyPartitioner,
     /// Whether keyless records prefer partitions with shorter queues.
     pub(super) adaptive: bool,
     /// How long a broker may be unready before keyless records avoid it. Zero disables this.
@@ -317,18 +317,22 @@ impl Accumulator {
 
         // Choose the partition: the record's own, else by its key, else the sticky one.
         let count = topic.metadata.partitions.len();
-        let (mut partition, sticky) = match (record.partition, record.key) {
-            (Some(partition), _)
+        let partitioner = self.batching.partitioner;
+        let chosen = record
+            .partition
+            .or_else(|| partitioner.partition(record.key, count));
+        let (mut partition, sticky) = match chosen {
+            Some(partition)
                 if usize::try_from(partition).is_ok_and(|partition| partition < count) =>
             {
                 (partition, false)
             }
-            (Some(_), _) => return AppendResult::NeedsMetadata,
-            _ if count == 0 => return AppendResult::NeedsMetadata,
-            (None, Some(key)) if !self.batching.ignore_keys => {
-                (partition_for_key(key, count), false)
+            Some(_) => return AppendResult::NeedsMetadata,
+            None if count == 0 => return AppendResult::NeedsMetadata,
+            None if partitioner.is_random && record.key.is_some() => {
+                (topic.sticky.draw(&topic.metadata, &mut self.random), false)
             }
-            _ => (
+            None => (
                 topic.sticky.current(&topic.metadata, &mut self.random),
                 true,
             ),
@@ -877,7 +881,7 @@ mod tests {
             linger: Duration::ZERO,
             compression: Compression::None,
             compression_level: None,
-            ignore_keys: false,
+            partitioner: KeyPartitioner::default(),
             adaptive: true,
             availability_timeout: Duration::from_secs(1),
             round_robin: false,

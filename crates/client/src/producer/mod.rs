@@ -23,7 +23,7 @@
 mod accumulator;
 mod batch;
 mod coordination;
-mod partitioner;
+pub(crate) mod partitioner;
 mod result_order;
 mod sender;
 mod sequences;
@@ -48,6 +48,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchError, RecordHeader};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
+use partitioner::KeyPartitioner;
 pub use partitioner::{murmur2, partition_for_key};
 
 use super::cluster::{AutoCreate, Cluster};
@@ -644,7 +645,7 @@ fn batch_config(config: &ClientConfig) -> BatchConfig {
         linger: config.millis("linger.ms"),
         compression,
         compression_level,
-        ignore_keys: config.boolean("partitioner.ignore.keys"),
+        partitioner: KeyPartitioner::of(config),
         adaptive: config.boolean("partitioner.adaptive.partitioning.enable"),
         availability_timeout: config.millis("partitioner.availability.timeout.ms"),
         round_robin: config.string("partitioner.class").is_some(),

@@ -1,14 +1,17 @@
 //! Chooses the partition of a record.
 //!
-//! A record with a key goes to a partition by the murmur2 hash of the key, as in every Kafka
-//! client. Records without a key stay with one partition for about a batch's worth of bytes; then
-//! another partition is chosen at random, with a lower probability for longer queues (KIP-794).
-//! With `partitioner.rack.aware` it is one whose leader is in the producer's rack, if there is any.
+//! A record with a key goes to a partition by a hash of the key: murmur2 as in the Java client,
+//! unless librdkafka's `partitioner` property selects another. Records without a key stay with one
+//! partition for about a batch's worth of bytes; then another partition is chosen at random, with a
+//! lower probability for longer queues (KIP-794). With `partitioner.rack.aware` it is one whose
+//! leader is in the producer's rack, if there is any.
 //!
-//! Source: `BuiltInPartitioner`, `RoundRobinPartitioner`, `Utils.murmur2`.
+//! Source: `BuiltInPartitioner`, `RoundRobinPartitioner`, `Utils.murmur2`, librdkafka's
+//! `rdkafka_msg.c`, Sarama's `NewHashPartitioner`.
 
 use ottla_wire::common::random::Random;
 
+use crate::config::ClientConfig;
 use crate::metadata::{Metadata, TopicMetadata};
 
 /// Returns the 32-bit MurmurHash2 of `data`, in Kafka's variant and with its seed.
@@ -42,6 +45,80 @@ pub fn murmur2(data: &[u8]) -> u32 {
 /// Returns the partition of a key. `partitions` is at least 1.
 pub fn partition_for_key(key: &[u8], partitions: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) as usize % partitions.max(1)) as i32
+}
+
+/// The hash by which a client chooses the partition of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyHash {
+    /// The default of the Java client.
+    Murmur2,
+    /// The default of librdkafka, and so of kcat and Confluent's Python, Go and .NET clients.
+    Crc32,
+    /// The default of Sarama.
+    Fnv1a,
+}
+
+impl KeyHash {
+    pub const ALL: [KeyHash; 3] = [KeyHash::Murmur2, KeyHash::Crc32, KeyHash::Fnv1a];
+
+    /// Returns the partition of a key. `partitions` is at least 1.
+    pub fn partition(self, key: &[u8], partitions: usize) -> i32 {
+        let hash = match self {
+            KeyHash::Murmur2 => return partition_for_key(key, partitions),
+            KeyHash::Crc32 => libdeflater::crc32(key),
+            // Sarama negates a negative hash, whereas Java clears its sign bit.
+            KeyHash::Fnv1a => (fnv1a(key) as i32).unsigned_abs(),
+        };
+        (hash as usize % partitions.max(1)) as i32
+    }
+}
+
+fn fnv1a(data: &[u8]) -> u32 {
+    data.iter().fold(0x811c_9dc5, |hash, byte| {
+        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    })
+}
+
+/// How a producer's properties map keys to partitions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KeyPartitioner {
+    /// `None` if keys do not determine partitions.
+    hash: Option<KeyHash>,
+    /// Whether a null key is hashed like an empty one, so that all go to one partition.
+    hashes_null: bool,
+    /// Whether each record with a key gets a random partition instead of the sticky one.
+    pub(super) is_random: bool,
+}
+
+impl KeyPartitioner {
+    pub fn of(config: &ClientConfig) -> KeyPartitioner {
+        if config.ignores_keys() {
+            return KeyPartitioner::default();
+        }
+
+        let name = config.string("partitioner").unwrap_or_default();
+        let hash = match name.trim_end_matches("_random") {
+            "random" => None,
+            "consistent" => Some(KeyHash::Crc32),
+            "fnv1a" => Some(KeyHash::Fnv1a),
+            _ => Some(KeyHash::Murmur2),
+        };
+        KeyPartitioner {
+            hash,
+            hashes_null: !name.ends_with("random"),
+            is_random: hash.is_none(),
+        }
+    }
+
+    /// Returns the partition of a key, or `None` if the record may go to any.
+    pub fn partition(self, key: Option<&[u8]>, partitions: usize) -> Option<i32> {
+        let hash = self.hash?;
+        // Only `consistent_random` treats an empty key like a null one.
+        let key = key.filter(|key| !key.is_empty() || hash != KeyHash::Crc32);
+
+        (key.is_some() || self.hashes_null)
+            .then(|| hash.partition(key.unwrap_or_default(), partitions))
+    }
 }
 
 /// Uses the partitions in rotation, and leaves out those without a leader.
@@ -103,7 +180,7 @@ impl StickyPartitioner {
     }
 
     /// Chooses a partition at random, by the weights if there are any.
-    fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
+    pub(super) fn draw(&self, topic: &TopicMetadata, random: &mut Random) -> i32 {
         match &self.load {
             None if !self.in_rack.is_empty() => {
                 self.in_rack[random.below(self.in_rack.len() as u64) as usize]
@@ -190,6 +267,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
+    use crate::config::ClientKind;
     use crate::metadata::PartitionMetadata;
 
     fn topic(leaders: &[Option<i32>]) -> TopicMetadata {
@@ -253,6 +331,74 @@ mod tests {
             sum.wrapping_mul(31).wrapping_add(murmur2(&all[..len]))
         });
         assert_eq!(sum, 0xb248_5885);
+    }
+
+    /// The partitions out of 6, 7 and 1,000 are from librdkafka 2.0.2 and 2.16.0, for `murmur2`,
+    /// `consistent` and `fnv1a`. Sarama 1.43.3 with its defaults returns the last column too.
+    #[test]
+    fn hashes_match_librdkafka_and_sarama() {
+        let golden: [(&[u8], _); 9] = [
+            (b"u1", [[4, 5, 584], [2, 5, 422], [3, 4, 235]]),
+            (b"kafka", [[4, 3, 580], [5, 6, 399], [5, 4, 545]]),
+            (b"\xff\0", [[1, 5, 367], [3, 0, 293], [2, 3, 234]]),
+            // The FNV-1a hashes of these keys are negative, and that of the last is `i32::MIN`.
+            (b"", [[3, 2, 681], [0, 0, 0], [3, 2, 35]]),
+            (b"a", [[4, 5, 524], [3, 4, 907], [0, 6, 76]]),
+            (b"foobar", [[0, 0, 166], [5, 6, 69], [0, 4, 576]]),
+            ("é中😀".as_bytes(), [[5, 3, 47], [5, 2, 815], [5, 2, 499]]),
+            (
+                &17i64.to_be_bytes(),
+                [[5, 4, 493], [1, 5, 931], [4, 3, 902]],
+            ),
+            (b"074cpxe", [[5, 0, 949], [1, 4, 259], [2, 2, 648]]),
+        ];
+        for (key, expected) in golden {
+            let partitions =
+                KeyHash::ALL.map(|hash| [6, 7, 1000].map(|count| hash.partition(key, count)));
+            assert_eq!(partitions, expected, "{key:?}");
+        }
+    }
+
+    fn config(properties: &[(&str, &str)]) -> ClientConfig {
+        ClientConfig::builder(ClientKind::Producer)
+            .flag("bootstrap.servers", "localhost:9092")
+            .file(properties.iter().copied())
+            .build()
+            .expect("valid")
+    }
+
+    /// Returns the partitions, out of 1,000, of a null key, an empty key and the key `a`.
+    fn partitions(config: &ClientConfig) -> [Option<i32>; 3] {
+        [None, Some(""), Some("a")]
+            .map(|key| KeyPartitioner::of(config).partition(key.map(str::as_bytes), 1000))
+    }
+
+    #[test]
+    fn null_and_empty_keys_are_partitioned_as_in_librdkafka() {
+        for (name, expected) in [
+            ("random", [None, None, None]),
+            ("consistent", [Some(0), Some(0), Some(907)]),
+            ("consistent_random", [None, None, Some(907)]),
+            ("murmur2", [Some(681), Some(681), Some(524)]),
+            ("murmur2_random", [None, Some(681), Some(524)]),
+            ("fnv1a", [Some(35), Some(35), Some(76)]),
+            ("fnv1a_random", [None, Some(35), Some(76)]),
+        ] {
+            let config = config(&[("partitioner", name)]);
+            assert_eq!(partitions(&config), expected, "{name}");
+            assert!(config.warnings().is_empty(), "{name}");
+        }
+        assert_eq!(partitions(&config(&[])), [None, Some(681), Some(524)]);
+    }
+
+    #[test]
+    fn ignoring_keys_overrides_the_partitioner_with_a_warning() {
+        let ignore_keys = ("partitioner.ignore.keys", "true");
+        assert!(config(&[ignore_keys]).warnings().is_empty());
+
+        let both = config(&[ignore_keys, ("partitioner", "consistent")]);
+        assert_eq!(partitions(&both), [None; 3]);
+        assert!(both.warnings()[0].starts_with("partitioner has no effect"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
+use ottla_client::internal::KeyHash;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::partition_for_key;
 use ottla_record_tools::record_json::ParsedRecord;
@@ -31,30 +32,11 @@ const SAMPLE_SIZE: usize = 200;
 /// A non-Java partitioner is inferred only if the odds of a chance match are at most 1 in 100.
 const MIN_DETECTION_ODDS: usize = 100;
 
-type Partitioner = fn(&[u8], usize) -> i32;
-
-const PARTITIONERS: [(&str, Partitioner); 3] = [
-    ("Java's producer", partition_for_key),
-    ("librdkafka", crc32_partition),
-    ("Sarama", fnv1a_partition),
+const PARTITIONERS: [(&str, KeyHash); 3] = [
+    ("Java's producer", KeyHash::Murmur2),
+    ("librdkafka", KeyHash::Crc32),
+    ("Sarama", KeyHash::Fnv1a),
 ];
-
-/// Source: librdkafka's `consistent_random`, the default of kcat and of the clients built on it.
-fn crc32_partition(key: &[u8], partitions: usize) -> i32 {
-    let bit = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0xedb8_8320 } else { 0 };
-    let crc = !key
-        .iter()
-        .fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), bit));
-    (crc as usize % partitions) as i32
-}
-
-/// Source: Sarama's `NewHashPartitioner`.
-fn fnv1a_partition(key: &[u8], partitions: usize) -> i32 {
-    let hash = key.iter().fold(0x811c_9dc5_u32, |hash, byte| {
-        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
-    });
-    (hash as i32 % partitions as i32).abs()
-}
 
 #[derive(Clone, Copy)]
 struct NewestRecord {
@@ -94,7 +76,9 @@ impl KeySearch {
             self.fitting
                 .iter_mut()
                 .zip(PARTITIONERS)
-                .for_each(|(fits, (_, hash))| *fits &= hash(key, partitions) == record.partition);
+                .for_each(|(fits, (_, hash))| {
+                    *fits &= hash.partition(key, partitions) == record.partition
+                });
         }
         // Skip redacted keys, or a match would confirm a guessed secret.
         let Some(places) = self
@@ -134,7 +118,7 @@ impl KeySearch {
     }
 
     /// Returns the partitioner that matches the sampled keys, and the name of its client.
-    fn hash(&self, partitions: usize) -> Option<(&'static str, Partitioner)> {
+    fn hash(&self, partitions: usize) -> Option<(&'static str, KeyHash)> {
         let is_telling = partitions.saturating_pow(self.sampled as u32) >= MIN_DETECTION_ODDS;
         (0..PARTITIONERS.len())
             .find(|at| self.fitting[*at] && (*at == 0 || is_telling))
@@ -273,7 +257,7 @@ impl Placement {
                 (Some(partition), _) => vec![partition],
                 (None, Some(_)) if value.is_none() => places.clone(),
                 (None, Some(newest)) => vec![*newest],
-                (None, None) => vec![home.unwrap_or_else(|| hash(key, count))],
+                (None, None) => vec![home.unwrap_or_else(|| hash.partition(key, count))],
             };
             match (partition, &places[..]) {
                 (Some(partition), _) if places.iter().any(|it| it != partition) => {
@@ -405,19 +389,5 @@ impl Placement {
             });
         }
         placed
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_hashes_have_their_published_check_values() {
-        assert_eq!(crc32_partition(b"123456789", 1 << 31), 0x4bf4_3926);
-        assert_eq!(
-            fnv1a_partition(b"foobar", i32::MAX as usize),
-            (0xbf9c_f968_u32 as i32).abs()
-        );
     }
 }

@@ -99,6 +99,8 @@ impl Kafka {
                 ("linger.ms", "0"),
                 ("acks", "all"),
                 ("enable.idempotence", "true"),
+                // Joins and pull queries look for a key where murmur2 puts it.
+                ("partitioner", "murmur2_random"),
             ],
         ]
         .concat();

@@ -106,7 +106,7 @@ const UNSUPPORTED: &[(&str, &[&str])] = &[
             "group.remote.",
         ],
     ),
-    ("keys are always partitioned by murmur2", &["partitioner."]),
+    ("keys are always partitioned by murmur2", &["partitioner"]),
     (
         "there is no poll, and max.partition.fetch.bytes limits what is read ahead",
         &["poll.ms", "max.poll.records", "buffered.records."],
