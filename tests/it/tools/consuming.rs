@@ -62,7 +62,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
             "kafka-console-consumer --topic t --latest"
         ))
         .await,
-        "c\told\na\tnew\n"
+        "c\told\na\tnew\nmoved\told\n"
     );
     assert_eq!(
         run_ok(call_at(
@@ -70,7 +70,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
             "ottla consume t --latest --filter-value old"
         ))
         .await,
-        "c\told\n"
+        "c\told\nmoved\told\n"
     );
     assert!(
         notices(&broker, "--latest")
@@ -92,7 +92,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
             "ottla consume t --latest --latest-memory 1"
         ))
         .await,
-        "c\told\na\tagain\n"
+        "c\told\na\tagain\nmoved\told\n"
     );
     send(
         &(0..5000)
@@ -192,10 +192,48 @@ async fn a_group_is_told_of_records_that_were_deleted_unread() {
     .await;
     assert_eq!(
         notices(&broker, "-g slow").await,
-        "7 records were deleted before this group read them (t-0)"
+        "up to 7 records were deleted before this group read them (t-0)"
     );
     for flags in ["-g slow", "-g new", "-o 50"] {
         assert_eq!(notices(&broker, flags).await, "", "{flags}");
+    }
+}
+
+#[tokio::test]
+async fn a_pipe_is_told_of_deleted_records_and_of_nothing_else() {
+    let broker = Broker::start();
+    let stderr = async |flags: &str, compat: &str| {
+        let line = format!("kafka-console-consumer --topic t --exit-at-end {flags}");
+        let mut call = call_at(&broker, &line).variable("KAFKA_CLI_COMPAT", compat);
+        let output = call.output().await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+
+    produce(&broker, "t", &"x\n".repeat(10)).await;
+    for group in ["slow", "compat"] {
+        assert_eq!(notices(&broker, &format!("-g {group} -n 1")).await, "");
+    }
+    run_ok(call_at(
+        &broker,
+        "kafka-delete-records --topic t --before-offset 8 --yes",
+    ))
+    .await;
+
+    let said = stderr("--group slow", "").await;
+    let notice =
+        "up to 7 records were deleted before this group read them (t-0); skipping to the end";
+    assert!(said.contains(notice), "{said}");
+
+    for (flags, compat) in [
+        ("--group slow", ""),
+        ("--group new --from-beginning", ""),
+        ("--from-beginning", ""),
+        ("--partition 0 --offset 50", ""),
+        ("--group compat", "1"),
+    ] {
+        let said = stderr(flags, compat).await;
+        assert!(said.starts_with("Processed a total of"), "{flags}: {said}");
     }
 }
 

@@ -36,6 +36,7 @@ mod groups;
 mod guesses;
 mod health;
 mod help;
+mod keys;
 mod lag;
 mod leader_election;
 mod levels;

@@ -241,7 +241,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     }
     let search = |flags: &str| call_at(&broker, &format!("{ALL} --topic t {flags}"));
     for flags in [
-        "eu",
+        "eu --partitioner murmur2",
         "17 --key-deserializer long",
         "0x0000000000000011 --key-deserializer hex",
         "long --key-deserializer string",
@@ -254,7 +254,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     }
     let (out, err) = stdout_and_stderr(call_at(
         &broker,
-        "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu",
+        "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu --partitioner murmur2",
     ))
     .await;
     let place = format!(
@@ -262,7 +262,7 @@ async fn a_key_is_looked_for_in_its_partition() {
         partition_for_key(b"eu", 5)
     );
     assert!(out == "home\n" && err.starts_with(&place), "{out}{err}");
-    let (out, err) = stdout_and_stderr(search("--key us")).await;
+    let (out, err) = stdout_and_stderr(search("--key us --partitioner murmur2")).await;
     let place = format!(
         "found no record with the key us in t-{}, ",
         partition_for_key(b"us", 5)
@@ -304,7 +304,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     )
     .await;
     assert_eq!(
-        run_ok(search("--key eu").variable("KAFKA_CLI_COMPAT", "4.3")).await,
+        run_ok(search("--key eu --partitioner murmur2").variable("KAFKA_CLI_COMPAT", "4.3")).await,
         "home\n"
     );
 }

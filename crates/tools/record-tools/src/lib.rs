@@ -21,6 +21,7 @@ mod json_tokens;
 mod latencies;
 pub mod lens;
 mod metrics;
+mod partitioner_flag;
 mod payload;
 pub mod query;
 mod raw_protobuf;

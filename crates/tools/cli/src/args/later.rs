@@ -79,6 +79,9 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("cluster", &["topic", "name"]),
     ("profile", &["connect-url", "sql-url", "use"]),
     ("sql", &["keep-case"]),
+    ("-console-", &["partitioner", "print-offsets"]),
+    ("ottla produce", &["partitioner", "print-offsets"]),
+    ("ottla consume", &["partitioner"]),
 ];
 
 /// Keeps only the flags that were introduced earliest.

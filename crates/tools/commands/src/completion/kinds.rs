@@ -7,7 +7,7 @@
 use clap::{Arg, ValueHint};
 use ottla_admin_tools::group_tools;
 use ottla_client::ClientKind;
-use ottla_record_tools::console_producer::QUICKSTARTS;
+use ottla_record_tools::console_producer::{QUICKSTARTS, SERIALIZERS};
 
 use super::cluster::NameKind;
 
@@ -225,6 +225,7 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "operation" => Kind::Operations,
         "formatter" => Kind::Formatters,
         "key-deserializer" | "value-deserializer" | "headers-deserializer" => Kind::Deserializers,
+        "key-serializer" | "value-serializer" => Kind::Words(SERIALIZERS),
         "ack-pattern" => Kind::Words(&["accept", "release", "reject", "renew"]),
         "acknowledgement-mode" => Kind::Words(&["auto", "sync", "async"]),
         "acks" => Kind::Words(&["-1", "0", "1"]),

@@ -91,8 +91,8 @@ impl KeySearch {
         let mut notice = format!("found no record with the key {}", shell_word(&self.text));
         if let Some(partitions) = hashed {
             notice += &format!(
-                " in {partitions}, where Java's producer puts it; add --all-partitions if another \
-                 client wrote it, it has a schema, or partitions were added"
+                " in {partitions}, where its hash puts it; add --all-partitions if it has a \
+                 schema, partitions were added, or a producer chooses them in another way"
             );
         }
         if began_at_end {

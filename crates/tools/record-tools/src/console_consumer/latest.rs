@@ -1,7 +1,7 @@
 //! `--latest` keeps the last record of each key, as compaction would.
 //!
 //! Invariant: filters run after deduplication. Otherwise they could show a stale value for a key
-//! whose current value does not match.
+//! whose current value does not match. A tombstone deletes its key only in its own partition.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -40,7 +40,7 @@ pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<u
 
 #[derive(Default)]
 pub(super) struct LatestPerKey {
-    /// The latest record per key. Keeps tombstones, which may delete another partition's value.
+    /// The latest record per key. Keeps tombstones, to report those in the wrong partition.
     partitions: BTreeMap<TopicPartition, HashMap<Bytes, Box<ConsumerRecord>>>,
     only_key: Option<Vec<u8>>,
     size_bytes: usize,
@@ -101,17 +101,35 @@ impl LatestPerKey {
             .flat_map(HashMap::into_values)
             .collect();
 
-        // If a key is in several partitions of a topic, keep its newest record.
+        // If a key is in several partitions of a topic, keep its newest value.
         let newest_first = |record: &ConsumerRecord| Reverse((record.timestamp, record.partition));
         records.sort_unstable_by(|a, b| {
             (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b)))
         });
-        let count = records.len();
-        records.dedup_by(|a, b| a.key == b.key && a.topic == b.topic);
+        let (mut has_several_values, mut has_missed_tombstone) = (false, false);
+        records.dedup_by(|older, kept| {
+            let is_same_key = older.key == kept.key && older.topic == kept.topic;
+            if is_same_key && older.value.is_some() {
+                if kept.value.is_some() {
+                    has_several_values = true;
+                } else {
+                    has_missed_tombstone = true;
+                    std::mem::swap(older, kept);
+                }
+            }
+            is_same_key
+        });
 
-        if records.len() < count && !session.quiet() {
+        if has_several_values && !session.quiet() {
             session.warn(
-                "some keys are in several partitions; the record with the newest timestamp counts",
+                "some keys are in several partitions; the value with the newest timestamp counts",
+            );
+        }
+        if has_missed_tombstone && !session.quiet() {
+            session.warn(
+                "some keys are not deleted, because their tombstones are in other partitions than \
+                 their values; send the tombstones again with the right --partitioner or \
+                 --partition",
             );
         }
         if self.without_key > 0 && !session.quiet() {

@@ -12,6 +12,7 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_client::internal::KeyHash;
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -27,6 +28,7 @@ use super::printing::{parse_output_options, parse_properties, resolve_renamed_op
 use super::ranges::{self, OffsetRange};
 use super::search::{self, Search};
 use super::{latest, schemas};
+use crate::partitioner_flag;
 use crate::remote_options::{self, RemoteOptions};
 
 pub(super) fn command() -> Command {
@@ -81,13 +83,15 @@ pub(super) fn command() -> Command {
                 "Read only these partitions, such as 0,2,5-7",
             ),
             value("key", "KEY", "Print only records with this key").long_help(
-                "Print only records with this key. Reads only the partition that the Java producer \
-                 would choose, unless --partition or --all-partitions is given. For binary keys, \
-                 add --key-deserializer, such as long or hex",
+                "Print only records with this key. Reads only the partitions that the Java \
+                 client, librdkafka and Sarama would choose, unless --partition or \
+                 --all-partitions is given. For binary keys, add --key-deserializer, such as long \
+                 or hex",
             ),
+            partitioner_flag::arg("Search only where this hash puts --key", "all three"),
             flag("all-partitions", "Search all partitions for --key").long_help(
-                "Search all partitions for --key. Use this if the producer has a different \
-                 partitioner",
+                "Search all partitions for --key. Use this if partitions were added, or the \
+                 producer has a custom partitioner",
             ),
             value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
                 "Join a consumer group and commit offsets. Resumes from the group's committed \
@@ -300,6 +304,8 @@ pub(super) struct ConsumerArgs {
     pub(super) latest_before: Option<i64>,
     /// Whether to print hints on stderr, which scripts written for Kafka's tool do not expect.
     pub(super) wants_notices: bool,
+    /// Whether to report that reading continues at another offset. Scripts need to know that too.
+    pub(super) reports_resets: bool,
     /// Whether records are filtered by their content.
     pub(super) is_search: bool,
     /// Whether to print a hint when an undecoded value seems to have a schema.
@@ -431,7 +437,9 @@ impl ConsumerArgs {
         let partitions = match (listed, &search.key) {
             (Some(listed), _) => PartitionChoice::Listed(listed),
             (None, Some(key)) if !searches_all_partitions => {
-                PartitionChoice::OfKey(key.bytes.clone())
+                let hashes = partitioner_flag::read(options)
+                    .map_or(KeyHash::ALL.into(), |(.., hash)| vec![hash]);
+                PartitionChoice::OfKey(key.bytes.clone(), hashes)
             }
             (None, _) => PartitionChoice::All,
         };
@@ -456,6 +464,7 @@ impl ConsumerArgs {
             latest_limit,
             latest_before: to,
             wants_notices: prints_hints && (options.is_short() || session.terminals.stderr),
+            reports_resets: prints_hints,
             is_search: filter_flag.is_some(),
             hints_at_schemas: prints_hints && session.terminals.stdout && !has_chosen_value_format,
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),

@@ -8,8 +8,7 @@ use ottla_cli::exit::Failure;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::consumer::Consumer;
-use ottla_client::internal::with_latency_allowance;
-use ottla_client::producer::partition_for_key;
+use ottla_client::internal::{KeyHash, with_latency_allowance};
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -49,8 +48,8 @@ pub(super) enum Source {
 pub(super) enum PartitionChoice {
     All,
     Listed(Vec<RangeInclusive<i32>>),
-    /// The partition that the Java producer's partitioner chooses for this key.
-    OfKey(Vec<u8>),
+    /// The partitions that these hashes choose for this key.
+    OfKey(Vec<u8>, Vec<KeyHash>),
 }
 
 impl PartitionChoice {
@@ -60,7 +59,11 @@ impl PartitionChoice {
             PartitionChoice::Listed(listed) => {
                 listed.iter().any(|range| range.contains(&partition))
             }
-            PartitionChoice::OfKey(key) => partition_for_key(key, count) == partition,
+            PartitionChoice::OfKey(key, hashes) => hashes.iter().any(|hash| {
+                // By default, librdkafka sends an empty key to any partition.
+                (key.is_empty() && *hash == KeyHash::Crc32)
+                    || hash.partition(key, count) == partition
+            }),
         }
     }
 

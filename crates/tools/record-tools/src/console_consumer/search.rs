@@ -83,6 +83,8 @@ impl Search {
             ));
         }
         options.conflict("all-partitions", &["partition"])?;
+        options.require_used_with("partitioner", &["key"])?;
+        options.conflict("partitioner", &["partition", "all-partitions"])?;
         if options.has("raw-output") && !options.has("select") {
             return Err(Usage::new("--raw-output requires --select"));
         }

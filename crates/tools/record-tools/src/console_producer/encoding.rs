@@ -1,4 +1,4 @@
-//! Resolves key and value schemas, and serializes JSON input with them.
+//! Resolves key and value schemas, and serializes the input with them or with a serializer.
 //!
 //! Invariant: a schema is registered only when a valid record is about to be sent, so running with
 //! the wrong file leaves the registry unchanged.
@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
@@ -110,7 +110,8 @@ impl<'a> RecordEncoder<'a> {
             }
         }
 
-        let is_needed = record_encoder.has_schema() != [false; 2] || schemas.key_size.is_some();
+        let is_needed = record_encoder.has_schema() != [false; 2]
+            || schemas.serializers.iter().any(Option::is_some);
         Ok(is_needed.then_some(record_encoder))
     }
 
@@ -196,9 +197,7 @@ impl<'a> RecordEncoder<'a> {
         };
 
         for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let (Some(encoder), Some(bytes)) = (&self.encoders[index], bytes) else {
-                continue;
-            };
+            let Some(bytes) = bytes else { continue };
             let part = PARTS[index];
             let is_found_key = part == Part::Key && self.has_found_key_schema();
             if is_found_key && self.has_stored_key {
@@ -212,6 +211,16 @@ impl<'a> RecordEncoder<'a> {
                 } else {
                     failure
                 }
+            };
+            if let Some(serializer) = self.schemas.serializers[index] {
+                let serialized = serializer.serialize(bytes).map_err(|reason| {
+                    mistake(reason).advise("correct it, or choose another serializer")
+                })?;
+                encoded.parts[index] = Some(serialized);
+            }
+
+            let Some(encoder) = &self.encoders[index] else {
+                continue;
             };
             let text = std::str::from_utf8(bytes).map_err(|_| {
                 let failure = mistake("is not UTF-8".to_owned());
@@ -238,27 +247,8 @@ impl<'a> RecordEncoder<'a> {
                 .retain(|header| header.key != part.header().as_bytes());
             encoded.headers.extend(encoder.header().cloned());
         }
-
-        if let (Some(size), Some(key)) = (self.schemas.key_size, record.key) {
-            let mistake = || {
-                Failure::new(format!(
-                    "{}: the key '{}' is not a whole number of {size} bytes",
-                    place(),
-                    excerpt(key)
-                ))
-            };
-            encoded.parts[0] = Some(big_endian(key, size).ok_or_else(mistake)?);
-        }
         Ok(encoded)
     }
-}
-
-/// Encodes a decimal number in `size` bytes. Returns `None` if it does not fit.
-fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
-    let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
-    // The number fits if all bits above those bytes repeat their sign bit.
-    let fits = matches!(number >> (8 * size - 1), 0 | -1);
-    fits.then(|| number.to_be_bytes()[8 - size..].to_vec())
 }
 
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {

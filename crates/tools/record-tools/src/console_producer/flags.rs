@@ -3,7 +3,8 @@
 use clap::Command;
 use ottla_cli::args::{self, connection_args, file, flag, optional_value, value};
 
-use super::{generate, schemas};
+use super::{generate, schemas, serializers};
+use crate::partitioner_flag;
 
 const READER_PROPERTY_HELP: &str = "Set a line reader property. Can be repeated. \
      The properties and their defaults:\n  \
@@ -96,14 +97,25 @@ pub(super) fn command() -> Command {
                 .long_help("Add a header to all records. Can be repeated"),
             flag("tombstone", "Delete keys by sending null values").long_help(
                 "Delete keys by sending null values. Each input line is a key. With --key, only \
-                 that key is deleted and no input is read",
+                 that key is deleted and no input is read. Warns if the topic's keys were placed \
+                 by another --partitioner",
             ),
             value("partition", "N", "Send all records to this partition").long_help(
                 "Send all records to this partition [default: chosen by the partitioner]",
             ),
+            partitioner_flag::arg("Hash that chooses the partition of a key", "murmur2"),
             flag("repartition", "Ignore the partitions in --input json").long_help(
                 "Ignore the partitions in --input json. The partitioner chooses them by key \
                  instead",
+            ),
+            flag(
+                "print-offsets",
+                "Print the partition and offset of each record",
+            )
+            .long_help(
+                "Print the partition and offset of each record. The lines have the form \
+                 TOPIC:PARTITION:OFFSET and the order of the input. With --output json, they are \
+                 objects that also have the input line and the timestamp",
             ),
             value("timestamp", "TIME", "Timestamp for all records").long_help(
                 "Timestamp for all records. Accepts epoch milliseconds, a date and time, or a \
@@ -122,6 +134,7 @@ pub(super) fn command() -> Command {
             )
             .hide(true),
         ])
+        .args(serializers::args())
         .next_help_heading("Test data")
         .args(generate::args())
         .next_help_heading("Schemas")

@@ -23,7 +23,9 @@ mod flags;
 mod generate;
 mod input;
 mod json_input;
+mod key_sample;
 mod lookahead;
+mod offset_printer;
 mod options;
 mod outcome;
 mod presentation;
@@ -31,6 +33,7 @@ mod prompt;
 mod reader;
 mod schemas;
 mod send_loop;
+mod serializers;
 mod source;
 mod split;
 mod template_reader;
@@ -39,6 +42,7 @@ mod topic_configs;
 pub use json_input::read_all;
 pub use options::READER_PROPERTIES;
 pub use ottla_generator::quickstarts::NAMES as QUICKSTARTS;
+pub use serializers::NAMES as SERIALIZERS;
 
 use std::time::Duration;
 
@@ -56,6 +60,7 @@ use ottla_schema::SchemaType;
 use behavior::Behavior;
 use encoding::RecordEncoder;
 use generate::RecordGenerator;
+use offset_printer::OffsetPrinter;
 use options::{Input, ProducerArgs};
 use outcome::Outcome;
 use presentation::Presentation;
@@ -124,10 +129,9 @@ async fn produce(
         _ => None,
     };
 
-    // With a schema, the size of a file is not the size of its record.
+    // With a schema or a serializer, the size of a file is not the size of its record.
     let [_, value_schema] = schemas;
-    let max_file_bytes = value_schema
-        .is_none()
+    let max_file_bytes = (value_schema.is_none() && !args.has_value_serializer())
         .then(|| config.size("max.request.size"));
     let input_bytes = args.check_files(max_file_bytes)?;
 
@@ -138,6 +142,12 @@ async fn produce(
         exit = signals.next() => return Ok(exit),
     };
 
+    let checking = key_sample::check_partitioner(session, args, config, producer.cluster());
+    tokio::select! {
+        () = Box::pin(checking) => {}
+        exit = signals.next() => return Ok(exit),
+    }
+
     let presentation = Presentation::choose(session, args);
     // With the line editor, the send loop prints these notices, because it must hide the prompt.
     let _outage_notices =
@@ -145,6 +155,9 @@ async fn produce(
     let progress = presentation.start_progress(session, input_bytes);
 
     let mut send_loop = SendLoop::new(&producer, args, config, presentation, encoder, progress);
+    send_loop.offsets = args
+        .prints_offsets
+        .then(|| OffsetPrinter::start(session.format()));
     let mut ending = tokio::select! {
         ending = send_loop.send_all(session, generator) => ending,
         exit = signals.next() => Ok(Some(exit)),
@@ -168,6 +181,13 @@ async fn produce(
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => false,
     };
+    if let Some(offsets) = send_loop.offsets.filter(|_| is_closed) {
+        tokio::select! {
+            printed = offsets.finish() => ending = ending.and_then(|exit| printed.map(|()| exit)),
+            exit = signals.next() => ending = Ok(Some(exit)),
+        }
+    }
+
     let outcome = Outcome {
         ending,
         deliveries: send_loop.deliveries,

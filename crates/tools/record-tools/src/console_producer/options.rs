@@ -27,8 +27,8 @@ use super::schemas::Schemas;
 use super::source::{self, STDIN};
 use super::split::InputSplitter;
 use super::template_reader::TemplateReader;
-use crate::schema_options;
 use crate::template::Field;
+use crate::{partitioner_flag, schema_options};
 use FlagKind::{Int, Long, Text};
 
 /// Kafka's only line reader.
@@ -90,6 +90,7 @@ pub(super) struct ProducerArgs {
     pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
+    pub(super) prints_offsets: bool,
     pub(super) key: Option<Bytes>,
     pub(super) headers: Vec<RecordHeader>,
     pub(super) partition: Option<i32>,
@@ -267,6 +268,12 @@ impl ProducerArgs {
         self.split.is_none() && self.paths == [STDIN]
     }
 
+    pub(super) fn has_value_serializer(&self) -> bool {
+        self.schemas
+            .as_ref()
+            .is_some_and(|schemas| schemas.serializers[1].is_some())
+    }
+
     /// Returns a record without a value, with the fields that the flags set for all records.
     pub(super) fn base_record(&self) -> ProducerRecord<'_> {
         ProducerRecord {
@@ -412,6 +419,7 @@ impl ProducerArgs {
             checks_lines: wants_notices && !options.has("input"),
             schemas,
             sync: options.has("sync"),
+            prints_offsets: options.has("print-offsets"),
             key,
             headers,
             partition,
@@ -548,6 +556,10 @@ pub(super) fn producer_config(
     )?;
     for (name, value) in properties(options, "command-property", "producer-property") {
         builder = builder.property(name, value);
+    }
+
+    if let Some((_, property, _)) = partitioner_flag::read(options) {
+        builder = builder.flag("partitioner", property);
     }
 
     match options.value("compression-codec")? {

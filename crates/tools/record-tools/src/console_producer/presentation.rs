@@ -49,7 +49,9 @@ impl<'a> Presentation<'a> {
             session.warn("reading from the terminal; press Ctrl-D to finish");
         }
 
-        Progress::from_input_size(self.shows_status && !reads_terminal, input_bytes)
+        let prints_to_terminal = self.args.prints_offsets && session.terminals.stdout;
+        let is_visible = self.shows_status && !reads_terminal && !prints_to_terminal;
+        Progress::from_input_size(is_visible, input_bytes)
     }
 
     pub(super) fn print_plain_prompt(self, session: &mut Session) -> io::Result<()> {
@@ -84,7 +86,8 @@ impl<'a> Presentation<'a> {
             session.report(error);
         }
 
-        if session.format() == Format::Json {
+        // The offsets replace the counts, so that all lines have the same fields.
+        if session.format() == Format::Json && !self.args.prints_offsets {
             let counts = serde_json::json!({
                 "records": deliveries.accepted,
                 "failed": deliveries.failures.count(),

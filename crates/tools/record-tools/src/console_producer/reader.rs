@@ -155,8 +155,15 @@ impl LineReader {
         );
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
 
-        Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line)))
-            .advise("for another separator, add for example --reader-property key.separator=:")
+        let lacks_default_separator =
+            failure.message.starts_with("No key") && form.ends_with("KEY<TAB>VALUE");
+        let advice = if lacks_default_separator {
+            "for another separator, add for example --reader-property key.separator=:"
+        } else {
+            "correct it, or accept such lines with --reader-property ignore.error=true"
+        };
+
+        Failure::new(format!("line {number} is not {form}: '{}'", excerpt(line))).advise(advice)
     }
 
     fn is_null(&self, field: &[u8]) -> bool {
@@ -298,6 +305,22 @@ mod tests {
 
     const KEY: (&str, &str) = ("parse.key", " True ");
     const HEADERS: (&str, &str) = ("parse.headers", "true");
+
+    #[test]
+    fn a_separator_is_suggested_only_if_the_missing_one_was_not_set() {
+        let colon = ("key.separator", ":");
+        for (properties, line, advice) in [
+            (&[KEY][..], "x", "key.separator=:"),
+            (&[KEY, colon], "x", "ignore.error=true"),
+            (&[KEY, HEADERS], "x", "ignore.error=true"),
+            (&[KEY, HEADERS], "h\tk\tv", "ignore.error=true"),
+        ] {
+            let (reader, line) = (reader(properties).unwrap(), line.as_bytes());
+            let failure = reader.parse(line, 1, &mut Vec::new()).unwrap_err();
+            let explained = reader.explain(failure, line, 1);
+            assert!(format!("{explained:?}").contains(advice), "{explained:?}");
+        }
+    }
 
     #[test]
     fn whole_line_is_the_value_by_default() {

@@ -19,6 +19,7 @@ use ottla_serdes::internal::{
 };
 
 use super::generate::GeneratorSource;
+use super::serializers::Serializer;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The suffixes of the flags that have both a `key-` and a `value-` variant.
@@ -116,12 +117,12 @@ pub(super) struct SchemaChoice {
 }
 
 /// The console producer's schema options.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Schemas {
     /// The schemas of the keys and of the values, in that order.
     pub(super) choices: [Option<SchemaChoice>; 2],
-    /// The key size in bytes, if a numeric key serializer is configured.
-    pub(super) key_size: Option<usize>,
+    /// The serializers of the keys and of the values, each of which replaces a schema.
+    pub(super) serializers: [Option<Serializer>; 2],
     /// The format of Confluent's line reader.
     pub(super) format: Option<SchemaType>,
     pub(super) registry: Option<Registry>,
@@ -195,6 +196,15 @@ impl Schemas {
 
         check_flag_conflicts(options, format)?;
 
+        let mut serializers = [
+            Serializer::read(options, Part::Key)?,
+            Serializer::read(options, Part::Value)?,
+        ];
+        let without_schemas = serializers.iter().any(Option::is_some).then(|| Schemas {
+            serializers,
+            ..Schemas::default()
+        });
+
         let is_json = options.last("input") == Some("json");
         // If nothing asks for a schema, only a detected local registry can supply one.
         let is_implicit = format.is_none()
@@ -207,10 +217,10 @@ impl Schemas {
                 && options.has("topic")
                 && !properties.keys().any(|key| is_registry_property(key));
             if !may_detect {
-                return Ok(None);
+                return Ok(without_schemas);
             }
             let Some(local) = find_local_registry(session, options)? else {
-                return Ok(None);
+                return Ok(without_schemas);
             };
             Some(local)
         } else {
@@ -244,15 +254,8 @@ impl Schemas {
         let common = CommonProperties::take(options, properties, format)?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
 
-        let serializer = properties.remove("key.serializer");
-        let key_size = match &serializer {
-            Some(class) => serialized_key_size(class)?,
-            None => None,
-        };
-        if serializer.is_some() && has_flags[0] {
-            return Err(
-                Usage::new("key.serializer cannot be used with a schema for the keys").into(),
-            );
+        if let Some(class) = properties.remove("key.serializer") {
+            serializers[0].get_or_insert(Serializer::parse("key.serializer", &class)?);
         }
 
         let parses_keys = properties
@@ -266,7 +269,15 @@ impl Schemas {
 
         let mut choices = [None, None];
         for (index, part) in PARTS.into_iter().enumerate() {
-            let is_serialized = part == Part::Key && serializer.is_some();
+            let is_serialized = serializers[index].is_some();
+            if is_serialized && has_flags[index] {
+                let message = format!(
+                    "the {}s have both a serializer and a schema; remove one of them",
+                    part.name()
+                );
+                return Err(Usage(message).into());
+            }
+
             let is_wanted = has_flags[index] || (is_needed[index] && !is_serialized);
             let choice = match model {
                 // With an explicit registry, register the schema as if it came from --value-schema.
@@ -304,7 +315,7 @@ impl Schemas {
                 .any(|template| template.contains("%k"));
         let seeks_key_schema = (has_keys || model.is_some())
             && registry.is_some()
-            && serializer.is_none()
+            && serializers[0].is_none()
             && !options.has("plain-keys");
         if choices[0].is_none() && seeks_key_schema {
             match properties.get("topic") {
@@ -331,6 +342,7 @@ impl Schemas {
         schema_options::refuse_unsupported(properties)?;
 
         if choices[1].is_none()
+            && serializers[1].is_none()
             && !deletes
             && schema_options::has_registry_flag(options)
             && !session.quiet()
@@ -347,7 +359,7 @@ impl Schemas {
         let only_warns = is_implicit && (!session.terminals.stdin || options.has("file"));
         Ok(Some(Schemas {
             choices,
-            key_size,
+            serializers,
             format,
             registry,
             folders,
@@ -605,21 +617,4 @@ fn parse_references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
                  [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]"
             ))
         })
-}
-
-/// Returns a numeric serializer's output size, or `None` for a text serializer.
-fn serialized_key_size(class: &str) -> Result<Option<usize>, Usage> {
-    match class
-        .trim()
-        .trim_start_matches("org.apache.kafka.common.serialization.")
-    {
-        "StringSerializer" => Ok(None),
-        "ShortSerializer" => Ok(Some(2)),
-        "IntegerSerializer" => Ok(Some(4)),
-        "LongSerializer" => Ok(Some(8)),
-        _ => Err(Usage(format!(
-            "key.serializer: {class} is not supported; use StringSerializer, ShortSerializer, \
-             IntegerSerializer or LongSerializer"
-        ))),
-    }
 }

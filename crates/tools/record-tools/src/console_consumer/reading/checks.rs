@@ -224,7 +224,7 @@ impl ReadLoop<'_> {
         if self.needs_search_hint() {
             wait = wait.min(CAUGHT_UP_IDLE_TIME);
         }
-        if self.request.wants_notices {
+        if self.request.reports_resets {
             wait = wait.min(notices::INTERVAL);
         }
         if !self.request.by_group {

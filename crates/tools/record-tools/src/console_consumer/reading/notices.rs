@@ -56,13 +56,14 @@ impl ReadLoop<'_> {
         session: &Session,
         partitions: &BTreeSet<TopicPartition>,
     ) {
-        if !self.request.wants_notices {
+        if !self.request.reports_resets {
             return;
         }
 
         // Do not warn about uncommitted records if the user set the isolation level explicitly.
-        let tracks_transactions =
-            !self.request.config.is_set("isolation.level") && self.latest.is_none();
+        let tracks_transactions = self.request.wants_notices
+            && !self.request.config.is_set("isolation.level")
+            && self.latest.is_none();
         let fetched = tracks_transactions.then(|| Arc::clone(&self.printer.transactions.fetched));
         let (sender, out_of_range) = mpsc::channel();
         observe_fetches(self.consumer, move |partition, offset, data| {
@@ -192,7 +193,7 @@ impl ReadLoop<'_> {
 
         let began_at_end = self.began_at_end();
         if is_complete && let Some(key) = &mut self.printer.search.key {
-            let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(_));
+            let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(..));
             let searched = is_chosen_by_key.then(|| {
                 partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set())
             });
@@ -297,6 +298,10 @@ impl ReadLoop<'_> {
                 }
                 // No warning: an offset range applies to all partitions, and some may be shorter.
                 Some(_) if matches!(self.start, StartPosition::AtLeast(_)) => {}
+                // A script that names an offset after the end has not missed existing records.
+                Some(_)
+                    if !self.request.wants_notices
+                        && self.start == StartPosition::Offset(position) => {}
                 _ => {
                     others.insert(partition);
                 }
@@ -323,8 +328,9 @@ impl ReadLoop<'_> {
             };
             let count = record_count(lost);
             let names = partitions::format_partitions(&truncated);
+            // A deleted offset may have been a transaction marker, or a gap left by compaction.
             session.warn(format_args!(
-                "{count} {were} deleted before this {reader} read {them} ({names}); {next}"
+                "up to {count} {were} deleted before this {reader} read {them} ({names}); {next}"
             ));
         }
 

@@ -32,11 +32,11 @@ impl ReadLoop<'_> {
             self.wait_for_partitions(session, known).await?
         };
 
-        let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(_));
+        let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(..));
         if found.has_others && is_chosen_by_key && !session.quiet() {
             session.warn(format_args!(
-                "reading only {}; add --all-partitions if partitions were added, or another \
-                 partitioner has placed this key",
+                "reading only {}; add --all-partitions if partitions were added, or a producer \
+                 chooses partitions in another way",
                 partitions::format_partitions(&found.all)
             ));
         }

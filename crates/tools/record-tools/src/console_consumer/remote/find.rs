@@ -190,7 +190,7 @@ fn choose_partitions(
     // The partition count is unknown here, so search all partitions for the key.
     let wanted = match choice {
         PartitionChoice::Listed(ranges) => ranges.clone(),
-        PartitionChoice::All | PartitionChoice::OfKey(_) => {
+        PartitionChoice::All | PartitionChoice::OfKey(..) => {
             vec![0..=present.last().copied().unwrap_or(0)]
         }
     };

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client::internal::KeyPartitioner;
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
 use ottla_wire::common::clock::SystemClock;
@@ -22,6 +23,7 @@ use super::destination::{Destination, PendingRecord};
 use super::encoding::RecordEncoder;
 use super::generate::RecordGenerator;
 use super::json_input::JsonRecordSplitter;
+use super::offset_printer::{self, OffsetPrinter};
 use super::options::{Input, ProducerArgs};
 use super::outcome::{Deliveries, Ending};
 use super::presentation::Presentation;
@@ -40,7 +42,7 @@ pub(super) struct SendLoop<'a> {
     producer: &'a Producer,
     args: &'a ProducerArgs,
     presentation: Presentation<'a>,
-    /// Whether typed lines without a key are sent round-robin. Off if a partitioner is configured.
+    /// Whether typed lines without a key are sent round-robin. Off if the partitioner places them.
     is_round_robin: bool,
     /// `max.request.size`, which no record can exceed.
     max_request_size: usize,
@@ -50,6 +52,7 @@ pub(super) struct SendLoop<'a> {
     has_schema: [bool; 2],
 
     pub(super) deliveries: Deliveries,
+    pub(super) offsets: Option<OffsetPrinter>,
     pub(super) progress: Progress,
     bytes_read: Arc<AtomicU64>,
 
@@ -83,7 +86,9 @@ impl<'a> SendLoop<'a> {
             producer,
             args,
             presentation,
-            is_round_robin: presentation.is_interactive && !config.is_set("partitioner.class"),
+            is_round_robin: presentation.is_interactive
+                && !config.is_set("partitioner.class")
+                && KeyPartitioner::of(config).partition(None, 1).is_none(),
             max_request_size: config.size("max.request.size"),
             destination: Destination::new(
                 producer,
@@ -95,6 +100,7 @@ impl<'a> SendLoop<'a> {
                 .map_or([false; 2], RecordEncoder::has_schema),
             encoder,
             deliveries,
+            offsets: None,
             progress,
             bytes_read: Arc::default(),
             line: 0,
@@ -271,6 +277,9 @@ impl<'a> SendLoop<'a> {
                 Err(error) => Err(error),
             };
             self.deliveries.has_sync_failure = sent.is_err();
+            if let (Ok(stored), true) = (&sent, self.args.prints_offsets) {
+                offset_printer::print(session, line, stored);
+            }
             if let Err(error) = sent {
                 let message = format!("{} was not delivered: {error}", self.args.place(line));
                 return Err(Failure::new(message).caused_by(&error).into());
@@ -280,7 +289,13 @@ impl<'a> SendLoop<'a> {
 
         // The producer passes the tag, here the line number, to the failure listener.
         match self.producer.send_tagged(record, line).await {
-            Ok(_) => {}
+            Ok(delivery) => match &self.offsets {
+                None => {}
+                Some(_) if self.presentation.is_interactive => {
+                    Box::pin(offset_printer::print_typed(session, line, delivery)).await;
+                }
+                Some(offsets) => Box::pin(offsets.add(line, delivery)).await,
+            },
             Err(error @ ClientError::Transaction(TransactionError::InvalidState(_))) => {
                 self.deliveries.accepted -= 1;
                 let advice = "this tool does not support transactions; remove transactional.id";
@@ -337,7 +352,7 @@ impl<'a> SendLoop<'a> {
 
     /// Returns the maximum length of a line that could still fit in one record.
     fn max_line_bytes(&self) -> usize {
-        let factor = if self.reads_json() {
+        let factor = if self.reads_json() || self.args.has_value_serializer() {
             MAX_JSON_ESCAPE_BYTES
         } else {
             1

@@ -1,0 +1,340 @@
+//! Tests the console tools with other clients' keys: partitioners, tombstones and serializers, and
+//! the offsets that the producer prints.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use serde_json::Value;
+use test_support::broker::Broker;
+use test_support::call::Call;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+use super::{assert_fails, call_at, run_ok};
+
+/// The partitions, out of 6, that librdkafka's `consistent_random` and Sarama choose.
+const CRC32: [(&str, i32); 4] = [("a", 3), ("u1", 2), ("foobar", 5), ("123456789", 2)];
+const FNV1A: [(&str, i32); 4] = [("a", 0), ("u1", 3), ("foobar", 0), ("123456789", 0)];
+const KEYS: &str = "a\nu1\nfoobar\n123456789\n";
+
+fn produce(broker: &Broker, arguments: &str, input: &str) -> Call {
+    call_at(broker, &format!("ottla produce {arguments}")).input(input.as_bytes())
+}
+
+async fn consume(broker: &Broker, arguments: &str) -> String {
+    run_ok(call_at(broker, &format!("ottla consume {arguments}"))).await
+}
+
+async fn stderr(mut call: Call) -> String {
+    let output = call.output().await;
+    assert!(output.status.success(), "{}: {output:?}", call.line);
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Creates a topic with 6 partitions, and writes the value `v` for each key to its partition.
+async fn create_with_keys(broker: &Broker, topic: &str, keys: &[(&str, i32)]) {
+    broker.connect().create_topic(topic, 6);
+    let lines: Vec<String> = keys
+        .iter()
+        .map(|(key, partition)| format!("{partition},{key},v\n"))
+        .collect();
+    run_ok(produce(
+        broker,
+        &format!("{topic} -f %p,%k,%s"),
+        &lines.concat(),
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn tombstones_that_miss_are_reported_with_the_partitioner_that_fits() {
+    let broker = Broker::start();
+    for (name, keys) in [("crc32", CRC32), ("fnv1a", FNV1A)] {
+        create_with_keys(&broker, name, &keys).await;
+        let latest = || call_at(&broker, &format!("ottla consume {name} --latest"));
+
+        // The misplaced tombstones of the first run must not change the advice of the second.
+        for _ in 0..2 {
+            let said = stderr(produce(&broker, &format!("{name} --tombstone"), "a\nu1\n")).await;
+            assert!(
+                said.contains(&format!("with --partitioner {name},")),
+                "{said}"
+            );
+        }
+        assert_eq!(run_ok(latest()).await.lines().count(), 4);
+        assert!(stderr(latest()).await.contains("some keys are not deleted"));
+
+        let arguments = format!("{name} --tombstone --partitioner {name}");
+        assert_eq!(stderr(produce(&broker, &arguments, KEYS)).await, "");
+        assert_eq!(run_ok(latest()).await, "");
+        assert_eq!(stderr(latest()).await, "Processed a total of 0 messages\n");
+    }
+}
+
+#[tokio::test]
+async fn tombstones_that_fit_cause_no_warning() {
+    let broker = Broker::start();
+    for (topic, partitions) in [("empty", 6), ("one", 1), ("java", 6), ("keyless", 6)] {
+        broker.connect().create_topic(topic, partitions);
+    }
+    run_ok(produce(
+        &broker,
+        "one -f %k,%s --partitioner fnv1a",
+        "a,v\nb,v\n",
+    ))
+    .await;
+    run_ok(produce(&broker, "keyless", "v\n")).await;
+    create_with_keys(&broker, "crc32", &CRC32).await;
+
+    // Empty keys and deleted records may be anywhere. The latter share a batch with a live one.
+    run_ok(produce(
+        &broker,
+        "java -f %p,%k,%s",
+        "0,a,v\n0,foobar,v\n1,,v\n4,u1,v\n",
+    ))
+    .await;
+    run_ok(call_at(
+        &broker,
+        "kafka-delete-records --topic java --partition 0 --before-offset 1 --yes",
+    ))
+    .await;
+
+    for arguments in [
+        "empty",
+        "one",
+        "java",
+        "keyless",
+        "crc32 -p 3",
+        "crc32 -X partitioner=consistent_random",
+        "new --create",
+    ] {
+        let call = produce(&broker, &format!("{arguments} --tombstone -k a"), "");
+        assert_eq!(stderr(call).await, "", "{arguments}");
+    }
+}
+
+#[tokio::test]
+async fn no_partitioner_is_recommended_after_partitions_were_added() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 2);
+    let lines: Vec<String> = (0..500).map(|key| format!("{key},v\n")).collect();
+    run_ok(produce(&broker, "t -f %k,%s", &lines.concat())).await;
+    run_ok(call_at(
+        &broker,
+        "kafka-topics --alter --topic t --partitions 5",
+    ))
+    .await;
+
+    let said = stderr(produce(&broker, "t --tombstone -k 7", "")).await;
+    assert!(
+        said.contains("of 400 sampled keys") && said.contains("no partitioner fits"),
+        "{said}"
+    );
+    let shown = consume(&broker, "t --all-partitions --verbose --key 7").await;
+    assert!(shown.contains("key: 7\nv\n"), "{shown}");
+}
+
+#[tokio::test]
+async fn tombstones_need_no_permission_to_read() {
+    let broker = Broker::with_properties(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    create_with_keys(&broker, "t", &CRC32).await;
+    run_ok(call_at(
+        &broker,
+        "kafka-acls --add --allow-principal User:* --operation Write --topic t",
+    ))
+    .await;
+
+    assert_fails(call_at(&broker, "ottla consume t"), "uthoriz").await;
+    assert_eq!(stderr(produce(&broker, "t --tombstone", KEYS)).await, "");
+}
+
+#[tokio::test]
+async fn a_key_is_found_whichever_partitioner_placed_it() {
+    let broker = Broker::start();
+    create_with_keys(
+        &broker,
+        "t",
+        &[("a", 4), ("a", 3), ("a", 0), ("a", 1), ("", 5)],
+    )
+    .await;
+
+    for (flags, partitions) in [
+        ("-k a", "034"),
+        ("-k a --partitioner crc32", "3"),
+        ("-k a --partitioner fnv1a", "0"),
+        ("-k a --all-partitions", "0134"),
+        ("--key=", "5"),
+    ] {
+        let found = consume(&broker, &format!("t --format %p {flags}")).await;
+        let sorted: BTreeSet<char> = found.chars().collect();
+        assert_eq!(String::from_iter(sorted), partitions, "{flags}");
+    }
+}
+
+#[tokio::test]
+async fn the_random_partitioner_spreads_one_key() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 2);
+    let call = produce(
+        &broker,
+        "t -k a -X partitioner=random --print-offsets",
+        &"v\n".repeat(100),
+    );
+
+    let printed = run_ok(call).await;
+    assert!(
+        printed.contains("t:0:0") && printed.contains("t:1:0"),
+        "{printed}"
+    );
+}
+
+#[tokio::test]
+async fn numbers_and_bytes_can_be_typed_searched_and_deleted() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 6);
+    let serializers = "--key-serializer long --value-serializer base64";
+    run_ok(produce(
+        &broker,
+        &format!("t -f %k,%s {serializers}"),
+        "17,AP8=\n-1,\n",
+    ))
+    .await;
+
+    let search = "t --key-deserializer long --value-deserializer hex --format %p,%K,%s -k 17";
+    assert_eq!(consume(&broker, search).await, "5,8,00ff");
+
+    run_ok(produce(
+        &broker,
+        "t --tombstone --key-serializer long -k 17",
+        "",
+    ))
+    .await;
+    run_ok(produce(
+        &broker,
+        "t --tombstone --key-serializer hex",
+        "ffffffffffffffff\n",
+    ))
+    .await;
+    assert_eq!(consume(&broker, "t --latest").await, "");
+
+    for (flags, message) in [
+        (
+            "--key-serializer long -k x",
+            "--key 'x' cannot be read as long",
+        ),
+        (
+            "--value-serializer integer",
+            "line 2: the value 'x' cannot be read as integer",
+        ),
+        ("--value-serializer avro", "use one of hex, base64"),
+        (
+            "--value-serializer hex --value-schema a.avsc",
+            "both a serializer and a schema",
+        ),
+    ] {
+        let output = produce(&broker, &format!("t {flags}"), "1\nx\n")
+            .output()
+            .await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && said.contains(message),
+            "{flags}: {said}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_size_limit_applies_to_the_serialized_value() {
+    let broker = Broker::start();
+    let hex = "ab".repeat(700_000);
+    run_ok(produce(&broker, "t --create --value-serializer hex", &hex)).await;
+    run_ok(produce(&broker, "t --value-serializer hex --file -", &hex)).await;
+    assert_eq!(consume(&broker, "t --format %S,").await, "700000,700000,");
+}
+
+#[tokio::test]
+async fn offsets_are_printed_in_input_order() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 3);
+    let send = |flags: &str, input: &str| {
+        produce(
+            &broker,
+            &format!("t -f %p,%s --print-offsets {flags}"),
+            input,
+        )
+    };
+
+    let (input, expected): (String, String) = (0..3000)
+        .map(|n| {
+            (
+                format!("{},v\n", 2 - n % 3),
+                format!("t:{}:{}\n", 2 - n % 3, n / 3),
+            )
+        })
+        .collect();
+    assert_eq!(run_ok(send("--batch-size 500", &input)).await, expected);
+    assert_eq!(
+        run_ok(send("--sync", "1,v\n0,v\n")).await,
+        "t:1:1000\nt:0:1000\n"
+    );
+
+    // The record that is too large has no line.
+    let input = format!("2,v\n2,{}\n2,v\n", "x".repeat(500));
+    let output = send(
+        "--output json --timestamp 5 -X max.request.size=300",
+        &input,
+    )
+    .output()
+    .await;
+    let objects: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter()
+        .map(|object| object.expect("JSON"))
+        .collect();
+    let object = |line, offset| serde_json::json!({"line": line, "topic": "t", "partition": 2, "offset": offset, "timestamp": 5});
+    assert_eq!(objects, [object(1, 1000), object(3, 1001)]);
+    assert_eq!(output.status.code(), Some(1));
+
+    assert_eq!(run_ok(send("-X acks=0", "0,v\n")).await, "t:0:-\n");
+}
+
+#[tokio::test]
+async fn an_offset_is_printed_while_the_input_is_still_open() {
+    let broker = Broker::start();
+    let mut command = call_at(&broker, "ottla produce t --create --print-offsets").command;
+    let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = piped.kill_on_drop(true).spawn().expect("starts");
+
+    let mut stdin = child.stdin.take().expect("piped");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    for expected in ["t:0:0", "t:0:1"] {
+        stdin.write_all(b"v\n").await.expect("written");
+        assert_eq!(
+            lines.next_line().await.expect("read").as_deref(),
+            Some(expected)
+        );
+    }
+
+    // A closed output does not stop the sending.
+    drop(lines);
+    stdin.write_all(b"v\nv\n").await.expect("written");
+    drop(stdin);
+    assert!(child.wait().await.expect("ends").success());
+    assert_eq!(consume(&broker, "t").await, "v\n".repeat(4));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_prompt_shows_each_offset_below_its_line() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let call = call_at(&broker, "ottla produce t --print-offsets");
+    let screen = super::screen::Screen::start(call);
+
+    screen.shows(&[">"]).await;
+    screen
+        .keys("one\rtwo\r")
+        .shows(&[">one \n t:0:0 \n >two \n t:0:1 \n >"])
+        .await;
+}
