@@ -170,10 +170,7 @@ async fn bad_records_are_reported_and_processing_continues() {
         ),
     ))
     .await;
-    assert!(
-        code == Some(0) && out.ends_with(&format!("{lines}{{\"id\":3,\"note\":null}}\n")),
-        "{out}{err}"
-    );
+    assert!(code == Some(0) && out.ends_with(&lines), "{out}{err}");
     assert!(
         err.contains("offset 3 of t-0 is shown as bytes")
             && err.contains("no schema 99")
@@ -532,6 +529,38 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         ),
     );
     assert_fails(misfit, &["the key does not fit its schema", "--plain-keys"]).await;
+}
+
+#[tokio::test]
+async fn a_dry_run_or_an_invalid_file_registers_no_schema() {
+    let (broker, registry) = start();
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("order.avsc"), ORDER).expect("written");
+    let produce = |flags: &str, input: &str| {
+        let line = format!(
+            "console-producer --topic t --schema-registry {} --value-schema order.avsc{flags}",
+            registry.url
+        );
+        tool(&broker, &line)
+            .within(dir.path())
+            .input(input.as_bytes())
+    };
+
+    let order = "{\"id\":1}\n";
+    assert_fails(produce("", &format!("{order}{{}}\n")), &["line 2"]).await;
+    assert_fails(produce(" --dry-run --no-register", order), &["t-value"]).await;
+    let (code, out, err) = run(produce(" --dry-run", order)).await;
+    assert!(
+        code == Some(0) && out == order && err.contains("would register the schema"),
+        "{out}{err}"
+    );
+    assert_eq!(registry.get("/subjects"), json!([]));
+
+    // Once the schema has an id, a dry run shows the bytes that are sent.
+    run_ok(produce("", order)).await;
+    let (_, out, err) = run(produce(" --dry-run --output json", order)).await;
+    let shown: Value = serde_json::from_str(&out).expect("a record");
+    assert_eq!((&shown["value"], &*err), (&json!("\0\0\0\0\x01\x02\0"), ""));
 }
 
 #[tokio::test]

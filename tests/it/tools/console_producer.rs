@@ -274,7 +274,7 @@ async fn json_records_arrive_as_they_are_written() {
         "! kafka-console-producer: line 2: unknown field 'vale'; did you mean 'value'?\nexit code \
          1\n"
     );
-    assert_eq!(log(&broker, "u", 0).len(), 4, "the line before it was sent");
+    assert_eq!(log(&broker, "u", 0).len(), 3, "nothing was sent");
 }
 
 #[tokio::test]
@@ -314,7 +314,7 @@ async fn json_files_are_read_leniently() {
     )
     .await;
     assert!(
-        latin.contains("line 1 is not UTF-8, so it is read as Latin-1"),
+        latin.contains("line 1 is not UTF-8, so it is read as Windows-1252"),
         "{latin}"
     );
     assert!(log(&broker, "t", 0)[7].ends_with("'\\xc3\\xa9'"));

@@ -122,11 +122,7 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
     ] {
         let result =
             produce_and_read(&broker, "--input values -X max.request.size=1000", input).await;
-        assert_ends(
-            &result,
-            &format!("Sent 1 record to T before the error.\n{error}"),
-            "failed =1|",
-        );
+        assert_ends(&result, error, "failed ");
     }
     let document = "{\n\"id\":7\n}\n";
     assert_ends(
@@ -226,15 +222,9 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         ("a,b\r\n\r\n1,\"x\r\n2,y\r\n", "line 3, column 2: unclosed"),
         ("a,b\n1,\"x\n2,\"y\"\n", "line 2, column 2: unclosed"),
         ("a,b\r\r1,2,3\r", "line 3 has 3 columns"),
-        ("\"a\na\",b\n1\n", "line 3 has 1 column,"),
+        ("\"a\na\",b\n1,2,3\n", "line 3 has 3 columns,"),
         ("a,b\n1\0,2\n", "line 2 contains a NUL"),
-        ("a,a\n1,2\n", "line 1: two columns are named 'a'"),
-        ("a,,c\n1,2,3\n", "line 2 has a value in column 2"),
         ("1,x\n2,y\n", "line 1 looks like data"),
-        (
-            ",city\nalice,Bonn\nbob,Ulm\n",
-            "cannot tell whether line 1 is a title",
-        ),
         (
             "name\nSmith, John\nDoe, Jane\n",
             "cannot tell whether line 1 is a title",
@@ -254,6 +244,99 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     }
 }
 
+/// Returns the records that a dry run prints for CSV, with `'` for `"`, and its messages.
+async fn preview_csv(broker: &Broker, flags: &str, input: &str) -> (String, String) {
+    let command = format!("ottla produce t --input csv --dry-run {flags}");
+    let mut call = call_at(broker, command.trim_end()).input(input.replace('\'', "\"").as_bytes());
+    let output = call.output().await;
+
+    let records = String::from_utf8_lossy(&output.stdout).replace('"', "'");
+    assert_eq!(output.status.success(), !records.is_empty(), "{output:?}");
+    (
+        records.replace('\n', ""),
+        String::from_utf8_lossy(&output.stderr).into_owned(),
+    )
+}
+
+#[tokio::test]
+async fn unnamed_and_repeated_columns_are_named_by_position() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let indexed = "{'column_1':'1','a':'x','b':'y'}";
+
+    for (input, expected) in [
+        (",a,b\n1,x,y\n", indexed),
+        ("'','a','b'\r'1','x','y'\r", indexed),
+        ("'a','b'\r\n'1','x','y'\r\n", indexed),
+        ("'a' 'b'\n'1' 'x' 'y'\n", indexed),
+        ("a\tb\n1\tx\ty\n", indexed),
+        (",0,1\n0,x,y\n", "{'column_1':'0','0':'x','1':'y'}"),
+        (
+            ",a\n0,\n1,x\n2,y\n",
+            "{'column_1':'0','a':''}{'column_1':'1','a':'x'}{'column_1':'2','a':'y'}",
+        ),
+        (
+            "a,a,a_2,,column_4\n1,2,3,4,5\n",
+            "{'a':'1','a_2_':'2','a_2':'3','column_4_':'4','column_4':'5'}",
+        ),
+        (
+            "a,b,,\n1,2,,\n3,4,5,\n",
+            "{'a':'1','b':'2','column_3':''}{'a':'3','b':'4','column_3':'5'}",
+        ),
+    ] {
+        let (records, messages) = preview_csv(&broker, "", input).await;
+        assert_eq!(records, expected, "{input}: {messages}");
+        assert!(
+            messages.lines().count() == 1 && messages.contains("named by their position"),
+            "{input}: {messages}"
+        );
+    }
+
+    let unused = preview_csv(&broker, "", ",a,,b,\n,1,,2\n").await;
+    assert_eq!(unused, ("{'a':'1','b':'2'}".to_owned(), String::new()));
+}
+
+#[tokio::test]
+async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let both = "{'a':'1','b':'x'}{'a':'2','b':''}";
+
+    for (flags, input, expected, message) in [
+        ("", "a,b\n1,x\n2\n", both, "line 3 has only 1 of 2"),
+        ("", ",Title,\na,b,\n1,x,\n2,,\n", both, "skipped the title"),
+        ("--columns a,b", "1;x\n2;\n", both, ""),
+        ("--columns a,b", "a,b\n1,x\n2,\n", both, ""),
+        ("--columns a,b --header-line 1", "c\n1,x\n2,\n", both, ""),
+        (
+            "--columns a",
+            "x, y\nx, y\n",
+            "{'a':'x, y'}{'a':'x, y'}",
+            "",
+        ),
+        ("--columns a,b", "1,5;2,5\n", "{'a':'1,5','b':'2,5'}", ""),
+        (
+            "",
+            "0.5,0.5\n",
+            "{'column_1':'0.5','column_2':'0.5'}",
+            "sent as data",
+        ),
+        ("", "1,x\n2,y\n", "", "name the columns with --columns"),
+        ("--columns a,b", "1,x,y\n", "", "but --columns has 2"),
+        // These wider rows do not start with R's row names.
+        ("", "id,name\n1,Doe, Jane\n", "", "line 2 has 3 columns"),
+        ("", "a\tb\n1\tx\t\n", "", "line 2 has 3 columns"),
+        ("", "by\tme\na\tb\tc\n1\t2\t3\n", "", "line 2 has 3 columns"),
+    ] {
+        let (records, messages) = preview_csv(&broker, flags, input).await;
+        assert_eq!(records, expected, "{input}: {messages}");
+        assert!(
+            messages.contains(message) && messages.is_empty() == message.is_empty(),
+            "{input}: {messages}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_schema_gives_csv_cells_their_types() {
     let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
@@ -262,17 +345,16 @@ async fn a_schema_gives_csv_cells_their_types() {
     for (name, schema) in [("r.avsc", avro), ("r.json", json)] {
         let path = folder.path().join(name);
         std::fs::write(&path, schema).expect("written");
-        let result = produce_and_read(
-            &broker,
-            &format!("-q --input csv --value-schema {}", path.display()),
-            "s,n,b\n1,2,TRUE\n,,false\nx,01067,true\n",
-        )
-        .await;
-        let records = r#"failed ={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#;
+        let flags = format!("-q --input csv --value-schema {}", path.display());
+        let valid = "s,n,b\n1,2,TRUE\n,,false\n";
+        assert_eq!(
+            produce_and_read(&broker, &flags, valid).await,
+            r#"={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#
+        );
         assert_ends(
-            &result,
-            "Sent 2 records to T before the error.\nline 4: the value does not fit its schema",
-            records,
+            &produce_and_read(&broker, &flags, format!("{valid}x,01067,true\n")).await,
+            "line 4: the value does not fit its schema",
+            "failed ",
         );
     }
 }

@@ -29,6 +29,7 @@ mod dry_run;
 mod dump_log;
 mod features;
 mod file_input;
+mod file_validation;
 mod first_hour;
 mod generated;
 mod get_offsets;

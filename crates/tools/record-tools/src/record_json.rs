@@ -28,6 +28,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time;
+use ottla_client::producer::ProducerRecord;
 use ottla_serdes::internal::SchemaId;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
@@ -214,19 +215,41 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
     if let Some(count) = record.delivery_count {
         append(out, format_args!(",\"deliveryCount\":{count}"));
     }
+    write_headers(out, record.headers);
+    out.extend_from_slice(b",\"key\":");
+    write_part(out, "key", record.key, record.decoded[0]);
+    out.extend_from_slice(b",\"value\":");
+    write_part(out, "value", record.value, record.decoded[1]);
+    out.extend_from_slice(b"}\n");
+}
+
+/// Appends a record that has not been sent as one line of JSON. Fields that are not set are null.
+pub(crate) fn write_unsent(out: &mut Vec<u8>, record: &ProducerRecord<'_>) {
+    out.extend_from_slice(b"{\"topic\":");
+    write_text(out, record.topic);
+    let (partition, timestamp) = (Value::from(record.partition), Value::from(record.timestamp));
+    append(
+        out,
+        format_args!(",\"partition\":{partition},\"timestamp\":{timestamp}"),
+    );
+    write_headers(out, record.headers);
+    out.extend_from_slice(b",\"key\":");
+    write_bytes(out, record.key);
+    out.extend_from_slice(b",\"value\":");
+    write_bytes(out, record.value);
+    out.extend_from_slice(b"}\n");
+}
+
+fn write_headers(out: &mut Vec<u8>, headers: &[RecordHeader]) {
     out.extend_from_slice(b",\"headers\":[");
-    for (at, header) in record.headers.iter().enumerate() {
+    for (at, header) in headers.iter().enumerate() {
         out.extend_from_slice(if at == 0 { b"{\"key\":" } else { b",{\"key\":" });
         write_bytes(out, Some(&header.key));
         out.extend_from_slice(b",\"value\":");
         write_bytes(out, header.value.as_deref());
         out.push(b'}');
     }
-    out.extend_from_slice(b"],\"key\":");
-    write_part(out, "key", record.key, record.decoded[0]);
-    out.extend_from_slice(b",\"value\":");
-    write_part(out, "value", record.value, record.decoded[1]);
-    out.extend_from_slice(b"}\n");
+    out.push(b']');
 }
 
 fn write_part(

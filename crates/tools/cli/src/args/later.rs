@@ -70,6 +70,8 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
         "ottla produce",
         &["file", "delimiter", "key-field", "header-line"],
     ),
+    ("console-producer", &["columns", "dry-run"]),
+    ("ottla produce", &["columns", "dry-run"]),
     ("check", &["remote*", "topic"]),
     (
         "cluster",

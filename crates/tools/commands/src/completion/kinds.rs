@@ -156,7 +156,7 @@ fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
             Kind::TopicsWithPartitions
         }
         (_, "generate") if value == "SOURCE" => Kind::Words(QUICKSTARTS),
-        (_, "count" | "seed" | "generate-key" | "key-field" | "header-line")
+        (_, "count" | "seed" | "generate-key" | "key-field" | "header-line" | "columns")
             if program.contains("produce") =>
         {
             Kind::Free

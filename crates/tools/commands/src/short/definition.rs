@@ -156,7 +156,7 @@ impl ShortCommand {
                     .short(letter)
                     .help(BOOTSTRAP_HELP)
                     .long_help(BOOTSTRAP_HELP),
-                "dry-run" => arg
+                "dry-run" if self.nouns != ["produce"] => arg
                     .help("Preview the changes without applying them")
                     .long_help(None::<&str>),
                 _ => strip_action_prefix(arg).short(letter),

@@ -27,6 +27,8 @@ pub(crate) fn record_count(count: u64) -> String {
 pub(crate) struct Progress {
     is_visible: bool,
     is_search: bool,
+    /// Whether the producer reads its input without sending it.
+    is_validating: bool,
     shares_terminal: bool,
     /// Whether the last record printed to the terminal did not end with a newline.
     is_within_line: bool,
@@ -62,6 +64,7 @@ impl Progress {
         Progress {
             is_visible,
             is_search: false,
+            is_validating: false,
             shares_terminal: false,
             is_within_line: false,
             bar: None,
@@ -72,6 +75,13 @@ impl Progress {
             records: 0,
             bytes: 0,
         }
+    }
+
+    /// Starts a pass over the producer's input.
+    pub(crate) fn restart(&mut self, is_validating: bool) {
+        self.hide();
+        *self = Progress::from_input_size(self.is_visible, self.expected);
+        self.is_validating = is_validating;
     }
 
     pub(crate) fn is_visible(&self) -> bool {
@@ -120,6 +130,8 @@ impl Progress {
                 HumanCount(self.records),
                 HumanCount(per_second(self.scanned))
             )
+        } else if self.is_validating {
+            format!("{} validated", HumanBytes(self.bytes))
         } else {
             format!(
                 "{} records, {}, {}/s",

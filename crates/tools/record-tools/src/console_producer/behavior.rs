@@ -18,6 +18,8 @@ pub(super) struct Behavior {
     /// Whether the topic and partition are checked before a record is sent. Otherwise the producer
     /// waits for them to appear.
     pub(super) checks_destination: bool,
+    /// Whether a regular file is validated before its first record is sent.
+    pub(super) validates_files: bool,
 
     /// Whether a terminal gets line editing, a progress line and a summary.
     pub(super) adapts_to_terminal: bool,
@@ -40,6 +42,7 @@ impl Behavior {
             replaces_invalid_utf8: compat,
             skips_editor_artifacts: !compat,
             checks_destination: !compat,
+            validates_files: !compat,
             adapts_to_terminal: !compat,
             prints_deprecations_to_stdout: compat,
             explains_mistakes: !compat,

@@ -40,6 +40,8 @@ pub(super) struct Destination<'a> {
     max_block: Duration,
     /// Whether a missing topic is an error, even if the brokers would create it.
     needs_topic: bool,
+    /// Whether a missing topic is only reported.
+    is_dry_run: bool,
     /// The topic of the last record, and how many partitions it has.
     known: Option<(String, i32)>,
     /// The timestamp below which a record for the current topic needs a retention check.
@@ -59,11 +61,13 @@ impl<'a> Destination<'a> {
         producer: &'a Producer,
         max_block: Duration,
         needs_topic: bool,
+        is_dry_run: bool,
     ) -> Destination<'a> {
         Destination {
             producer,
             max_block,
             needs_topic,
+            is_dry_run,
             known: None,
             oldest: i64::MIN,
             kept_since: BTreeMap::new(),
@@ -175,7 +179,7 @@ impl<'a> Destination<'a> {
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
             // Fail now, because the next request would auto-create a missing topic.
-            Err(error) if self.needs_topic => {
+            Err(error) if self.needs_topic || self.is_dry_run => {
                 Err(anyhow::Error::from(error).context(format!("topic '{topic}'")))
             }
             // The next request reports other errors.
@@ -191,6 +195,15 @@ impl<'a> Destination<'a> {
     ) -> anyhow::Result<i32> {
         let topic = pending.record.topic;
         let exists = self.exists(topic).await?;
+        if self.is_dry_run && !exists {
+            if self.created.insert(topic.to_owned()) {
+                session.warn(format_args!(
+                    "would create topic '{topic}', if the brokers allow it"
+                ));
+            }
+            // The partition count of a new topic is not known in advance.
+            return Ok(i32::MAX);
+        }
 
         let count = self.wait_for_topic(session, topic).await?;
 

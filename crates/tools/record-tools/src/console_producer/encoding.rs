@@ -149,6 +149,32 @@ impl<'a> RecordEncoder<'a> {
         }
     }
 
+    /// Makes [`RecordEncoder::encode`] leave the registry unchanged. A schema that is not
+    /// registered has no id to write.
+    pub(super) async fn skip_registration(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        for slot in &mut self.unpublished {
+            let Some(new) = slot
+                .as_mut()
+                .filter(|new| new.publication == PublishMode::Register)
+            else {
+                continue;
+            };
+
+            new.publication = PublishMode::LookUp;
+            let (registry, subject) = (registry(self.schemas)?, &new.subject);
+            let lookup =
+                new.schema
+                    .publish(registry, subject, new.publication, self.schemas.normalize);
+            if lookup.await.is_err_and(|error| error.is_not_found()) {
+                session.warn(format_args!(
+                    "would register the schema under subject {subject}, if it is compatible"
+                ));
+                *slot = None;
+            }
+        }
+        Ok(())
+    }
+
     /// Encodes one input record. The inner error means that the input line is invalid.
     pub(super) async fn encode(
         &mut self,
@@ -185,7 +211,7 @@ impl<'a> RecordEncoder<'a> {
     }
 
     /// Encodes a record with the current encoders, without contacting the registry.
-    fn convert(
+    pub(super) fn convert(
         &self,
         record: &ProducerRecord<'_>,
         place: &dyn Fn() -> String,

@@ -22,9 +22,10 @@ pub(super) fn command() -> Command {
             "Send records to a Kafka topic. By default, each line of standard input becomes one \
              record. Use --file to send whole files, --input values for JSON documents and arrays, \
              --input csv for spreadsheets, and --input json to import the consumer's JSON \
-             output.\n\nInput is streamed. If a record is invalid, the records before it are still \
-             sent, and the error names its line. The command waits for the brokers to acknowledge \
-             all records, and fails if any of them was not delivered.",
+             output.\n\nA regular file of CSV or JSON is validated before its first record is \
+             sent. In a pipe or in plain lines, the records before an invalid one are still sent. \
+             The error names its line. The command waits for the brokers to acknowledge all \
+             records, and fails if any of them was not delivered.",
         )
         .args(connection_args())
         .next_help_heading("Records")
@@ -70,6 +71,14 @@ pub(super) fn command() -> Command {
             ),
             value("header-line", "N", "Line number of the CSV header").long_help(
                 "Line number of the CSV header. Earlier lines are skipped [default: detected]",
+            ),
+            value("columns", "NAMES", "Column names for CSV without a header").long_help(
+                "Column names for CSV without a header, as in id,name,city. With --header-line, \
+                 they replace the names on that line",
+            ),
+            flag("dry-run", "Print the records instead of sending them").long_help(
+                "Print the records instead of sending them. No topic is created and no schema is \
+                 registered",
             ),
             value(
                 "reader-property",

@@ -130,6 +130,13 @@ impl LineSplitter {
     }
 }
 
+pub(super) fn encoding_warning(line: u64) -> String {
+    format!(
+        "line {line} is not UTF-8, so it is read as Windows-1252; convert other encodings to UTF-8 \
+         first"
+    )
+}
+
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
     let mut rest = block

@@ -151,7 +151,7 @@ impl JsonRecordSplitter {
             Err(self.incomplete_record_error())
         } else if self.in_list {
             Err(Failure::new("the list of records has no ] at its end")
-                .advise("its records were sent; is the file complete?"))
+                .advise("is the file complete?"))
         } else {
             Ok(())
         }

@@ -6,7 +6,8 @@
 //! and uses the client's defaults for missing flags.
 //!
 //! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps,
-//! tombstones, generated records, and on a terminal line editing and round-robin for keyless lines.
+//! tombstones, generated records, dry runs, and on a terminal line editing and round-robin for
+//! keyless lines.
 //!
 //! `behavior` lists what `KAFKA_CLI_COMPAT` changes. `options` reads the arguments, `send_loop`
 //! sends the records, and `presentation` prints the `outcome`.
@@ -23,7 +24,6 @@ mod flags;
 mod generate;
 mod input;
 mod json_input;
-mod lookahead;
 mod options;
 mod outcome;
 mod presentation;

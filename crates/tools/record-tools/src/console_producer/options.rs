@@ -81,6 +81,7 @@ pub(super) struct ProducerArgs {
     pub(super) needs_topic: bool,
     /// Whether the command is `ottla produce`.
     pub(super) is_short: bool,
+    pub(super) is_dry_run: bool,
     pub(super) input: Input,
     /// The input files. Several are allowed only if each file is sent as one record.
     pub(super) paths: Vec<String>,
@@ -405,6 +406,7 @@ impl ProducerArgs {
             behavior,
             topic,
             is_short: options.is_short(),
+            is_dry_run: options.has("dry-run"),
             needs_topic: options.is_short() && !options.has("create"),
             input,
             paths: paths.into_iter().map(str::to_owned).collect(),

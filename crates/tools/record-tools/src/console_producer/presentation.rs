@@ -49,7 +49,9 @@ impl<'a> Presentation<'a> {
             session.warn("reading from the terminal; press Ctrl-D to finish");
         }
 
-        Progress::from_input_size(self.shows_status && !reads_terminal, input_bytes)
+        // A dry run may print its records on the same terminal.
+        let is_visible = self.shows_status && !reads_terminal && !self.args.is_dry_run;
+        Progress::from_input_size(is_visible, input_bytes)
     }
 
     pub(super) fn print_plain_prompt(self, session: &mut Session) -> io::Result<()> {
@@ -84,7 +86,7 @@ impl<'a> Presentation<'a> {
             session.report(error);
         }
 
-        if session.format() == Format::Json {
+        if session.format() == Format::Json && !self.args.is_dry_run {
             let counts = serde_json::json!({
                 "records": deliveries.accepted,
                 "failed": deliveries.failures.count(),
@@ -108,7 +110,7 @@ impl<'a> Presentation<'a> {
         } else {
             self.shows_status && session.format() != Format::Json
         };
-        if !is_wanted {
+        if !is_wanted || (has_error && args.is_dry_run) {
             return;
         }
 
@@ -117,6 +119,16 @@ impl<'a> Presentation<'a> {
             None => String::new(),
         };
         let when = if has_error { " before the error" } else { "" };
-        let _ = writeln!(session.err, "Sent {}{to_topic}{when}.", record_count(sent));
+        let verb = if args.is_dry_run {
+            "Would send"
+        } else {
+            "Sent"
+        };
+        let _ = session.out.flush();
+        let _ = writeln!(
+            session.err,
+            "{verb} {}{to_topic}{when}.",
+            record_count(sent)
+        );
     }
 }

@@ -61,13 +61,6 @@ impl Parser {
     }
 }
 
-/// Returns the partition of an exported line without reading the rest of it.
-pub(crate) fn partition(line: &[u8]) -> Option<i32> {
-    Cursor(line)
-        .topic_and_partition()
-        .map(|(_, partition)| partition)
-}
-
 /// The unread part of a line.
 struct Cursor<'a>(&'a [u8]);
 

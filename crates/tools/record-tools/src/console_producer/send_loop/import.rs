@@ -6,6 +6,7 @@ use ottla_client::producer::ProducerRecord;
 use ottla_wire::common::text;
 
 use super::{JsonRecordSplitter, ProducerArgs, SendLoop};
+use crate::console_producer::input::encoding_warning;
 use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
@@ -19,12 +20,9 @@ impl SendLoop<'_> {
         let line = if std::str::from_utf8(line).is_ok() {
             line
         } else {
-            if !std::mem::replace(&mut self.has_warned_of_latin1, true) {
+            if !std::mem::replace(&mut self.has_warned_of_encoding, true) {
                 self.progress.hide();
-                session.warn(format_args!(
-                    "line {} is not UTF-8, so it is read as Latin-1",
-                    self.line
-                ));
+                session.warn(encoding_warning(self.line));
             }
             decoded = text::decode(line);
             decoded.as_bytes()

@@ -10,7 +10,6 @@ use ottla_wire::common::text::Utf8Reader;
 
 use super::{Ending, Input, LINES_PER_TIMESTAMP, SendLoop, import};
 use crate::console_producer::input::{self, BYTE_ORDER_MARK, BlockReader, LineSplitter};
-use crate::console_producer::lookahead;
 use crate::console_producer::prompt::{Prompt, PromptInput};
 use crate::console_producer::source::{self, Source};
 
@@ -20,6 +19,7 @@ impl SendLoop<'_> {
         let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes())
             .context("cannot read from the terminal")?;
         let mut notices = OutageNotices::new(self.producer.cluster());
+        let mut checks_lines = self.args.checks_lines;
 
         loop {
             let typed = tokio::select! {
@@ -38,7 +38,14 @@ impl SendLoop<'_> {
 
             self.read_ms = None;
             match typed {
-                PromptInput::Line(line) => self.send_line(session, &line).await?,
+                PromptInput::Line(line) => {
+                    // A document can be pasted at any time, so check each line.
+                    if checks_lines && let Some(notice) = input::input_format_warning(&line) {
+                        checks_lines = false;
+                        session.warn(notice);
+                    }
+                    self.send_line(session, &line).await?;
+                }
                 PromptInput::TooLong => {
                     self.line += 1;
                     self.reject_oversized_record(self.line)?;
@@ -58,14 +65,6 @@ impl SendLoop<'_> {
         let path = &args.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
         let reads_terminal = session.terminals.stdin && args.reads_stdin_lines();
-
-        let keeps_partitions =
-            matches!(args.input, Input::Json) && args.partition.is_none() && !args.repartition;
-        if args.behavior.checks_destination && keeps_partitions && args.topic.is_some() {
-            let scan = lookahead::partitions_needed(path);
-            let needed = session.with_progress("Scanning the input", scan).await;
-            self.destination.expect_partitions(needed);
-        }
 
         let source = Source::new(path, &self.bytes_read);
         let blocks = if self.reads_json() {
@@ -91,7 +90,9 @@ impl SendLoop<'_> {
             self.read_ms = None;
             let mut rest = block.as_slice();
             if self.line == 0 {
-                self.warn_about_format(session, path, &block);
+                if !self.is_validated {
+                    self.warn_about_format(session, path, &block);
+                }
                 if args.behavior.skips_editor_artifacts && args.input.has_fields() {
                     rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
                 }

@@ -3,9 +3,12 @@
 //! [`SendLoop::send_all`] chooses how to read the input, and every record goes through
 //! [`SendLoop::send_record`].
 
+mod dry_run;
 mod import;
 mod lines;
+mod validation;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,6 +31,7 @@ use super::presentation::Presentation;
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
 use crate::record_json::exported;
+use validation::TopicUse;
 
 /// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
 const LINES_PER_TIMESTAMP: u64 = 64;
@@ -53,12 +57,19 @@ pub(super) struct SendLoop<'a> {
     pub(super) progress: Progress,
     bytes_read: Arc<AtomicU64>,
 
+    /// Whether this is the first pass over a file, which sends nothing.
+    is_validating: bool,
+    /// Whether this is the second pass, which does not repeat the warnings of the first.
+    is_validated: bool,
+    /// The topics that the first pass has found.
+    topics: BTreeMap<String, TopicUse>,
+
     /// The number of the current line, counted from 1.
     line: u64,
     /// Collects JSON records that are spread over several lines.
     json_splitter: JsonRecordSplitter,
     export_parser: exported::Parser,
-    has_warned_of_latin1: bool,
+    has_warned_of_encoding: bool,
     /// The headers of the current record. All records reuse this list, which saves allocations.
     headers: Vec<RecordHeader>,
     /// When the current lines were read, in epoch milliseconds. Set at their first record.
@@ -89,6 +100,7 @@ impl<'a> SendLoop<'a> {
                 producer,
                 config.millis("max.block.ms"),
                 args.needs_topic,
+                args.is_dry_run,
             ),
             has_schema: encoder
                 .as_ref()
@@ -97,10 +109,13 @@ impl<'a> SendLoop<'a> {
             deliveries,
             progress,
             bytes_read: Arc::default(),
+            is_validating: false,
+            is_validated: false,
+            topics: BTreeMap::new(),
             line: 0,
             json_splitter: JsonRecordSplitter::default(),
             export_parser: exported::Parser::default(),
-            has_warned_of_latin1: false,
+            has_warned_of_encoding: false,
             headers: Vec::new(),
             read_ms: None,
             clock: SystemClock::new(),
@@ -120,6 +135,13 @@ impl<'a> SendLoop<'a> {
         {
             self.destination.exists(topic).await?;
         }
+
+        if self.args.is_dry_run
+            && let Some(encoder) = &mut self.encoder
+        {
+            Box::pin(encoder.skip_registration(session)).await?;
+        }
+        Box::pin(self.validate_files(session)).await?;
 
         if let Some(generator) = generator {
             Box::pin(self.send_generated(session, generator)).await?;
@@ -212,6 +234,7 @@ impl<'a> SendLoop<'a> {
                         };
                         self.send_record(session, record, None).await?;
                     }
+                    Item::Warning(_) if self.is_validated => {}
                     Item::Warning(warning) => {
                         self.progress.hide();
                         session.warn(warning);
@@ -234,6 +257,10 @@ impl<'a> SendLoop<'a> {
         record: ProducerRecord<'_>,
         exported_from: Option<&str>,
     ) -> anyhow::Result<()> {
+        if self.is_validating {
+            return self.validate_record(record, exported_from);
+        }
+
         if self.args.behavior.checks_destination && !self.destination.is_known(&record) {
             let pending = PendingRecord {
                 record,
@@ -254,11 +281,15 @@ impl<'a> SendLoop<'a> {
             }
             None => None,
         };
+        let input = record;
         let mut record = match &encoded {
             Some(Ok(encoded)) => encoded.replace(record),
             Some(Err(failure)) => return self.handle_invalid_line(session, failure.clone().into()),
             None => record,
         };
+        if self.args.is_dry_run {
+            return self.print_record(session, input, record);
+        }
         if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
             record.partition = self.destination.round_robin(record.topic);
         }
@@ -311,6 +342,10 @@ impl<'a> SendLoop<'a> {
             "the record is larger than max.request.size, which is {} bytes",
             self.max_request_size
         );
+        if self.is_validating || self.args.is_dry_run {
+            let advice = "raise the limit with --command-property";
+            return Err(Failure::new(format!("line {line}: {reason}; {advice}")).into());
+        }
         if self.args.sync {
             return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
         }

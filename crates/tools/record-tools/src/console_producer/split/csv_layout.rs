@@ -1,32 +1,44 @@
 //! Detects the separator of a CSV file and the title rows above its header, from its first lines.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::io::Read;
+use std::sync::Arc;
 
 use anyhow::bail;
 use csv::{ByteRecord, Reader, ReaderBuilder};
 use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::sync::Mutex;
 
 use super::stream::Stream;
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// How many non-empty lines are examined.
 const SAMPLE_LINES: usize = 20;
+/// How many rows decide whether a table has row names, as in R's `read.table`.
+const ROW_NAME_SAMPLE: usize = 5;
 
 /// The user's overrides for CSV layout detection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) separator: Option<u8>,
     pub(super) header_line: Option<u64>,
+    /// The names of the columns, with commas between them.
+    pub(super) columns: Option<String>,
+    /// The unnamed columns that have a value. Clones share this, so that after validation the
+    /// first rows of a file have the same fields as the last.
+    pub(super) used_columns: Arc<Mutex<HashSet<usize>>>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Layout {
     pub(super) separator: u8,
     /// The number of non-blank rows above the header.
     pub(super) title_rows: usize,
     /// Whether the first title row could also be the header.
     is_ambiguous: bool,
+    /// Whether the header lacks a cell above the first column, as R's `write.table` writes it.
+    pub(super) has_row_names: bool,
 }
 
 pub(super) fn reader<R: Read>(input: R, separator: u8) -> Reader<R> {
@@ -46,7 +58,7 @@ pub(super) fn filled_cells(row: &ByteRecord) -> usize {
 /// Skips Excel's `sep=` line and the lines before `--header-line`, and detects the layout.
 pub(super) fn detect(
     stream: &mut Stream,
-    settings: Settings,
+    settings: &Settings,
     key_field: Option<&str>,
 ) -> anyhow::Result<Layout> {
     // Read enough bytes to recognize the longest form of the declaration.
@@ -72,21 +84,18 @@ pub(super) fn detect(
 
     let first_line = stream.line;
     let sample = sample(stream)?;
+    // R separates its quoted names with spaces by default.
+    let between_quotes: Vec<&[u8]> = sample.splitn(4, |byte| *byte == b'"').collect();
+    let space = matches!(between_quotes[..], [b"", _, b" ", _]).then_some(b' ');
     let candidates = settings
         .separator
         .or(declared)
+        .or(space)
         .map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
-    let may_be_title = |row: &ByteRecord| {
-        settings.header_line.is_none()
-            && filled_cells(row) == 1
-            && row
-                .iter()
-                .all(|cell| Some(cell) != key_field.map(str::as_bytes))
-    };
 
     let mut layouts: Vec<_> = candidates
         .iter()
-        .filter_map(|separator| score_separator(sample, *separator, &may_be_title))
+        .filter_map(|separator| score_separator(sample, *separator, settings, key_field))
         .collect();
     layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
 
@@ -108,13 +117,13 @@ pub(super) fn detect(
         // The file has a single column. If the user has confirmed that header, cells may have
         // commas.
         [] => {
+            let is_confirmed = settings.header_line.is_some() || settings.columns.is_some();
             let unused = candidates
                 .iter()
-                .find(|separator| settings.header_line.is_some() && !sample.contains(separator));
+                .find(|separator| is_confirmed && !sample.contains(separator));
             Ok(Layout {
                 separator: *unused.unwrap_or(&candidates[0]),
-                title_rows: 0,
-                is_ambiguous: false,
+                ..Layout::default()
             })
         }
     }
@@ -143,7 +152,8 @@ fn sample(stream: &mut Stream) -> anyhow::Result<&[u8]> {
 fn score_separator(
     sample: &[u8],
     separator: u8,
-    may_be_title: &dyn Fn(&ByteRecord) -> bool,
+    settings: &Settings,
+    key_field: Option<&str>,
 ) -> Option<((usize, usize), Layout)> {
     let rows: Vec<ByteRecord> = reader(sample, separator)
         .into_byte_records()
@@ -151,27 +161,78 @@ fn score_separator(
         .filter(|row| filled_cells(row) > 0)
         .collect();
 
-    let title_rows = rows.iter().position(|row| !may_be_title(row)).unwrap_or(0);
+    let has_key = |row: &ByteRecord| {
+        row.iter()
+            .any(|cell| Some(cell) == key_field.map(str::as_bytes))
+    };
+    let may_have_title = settings.header_line.is_none() && settings.columns.is_none();
+    let may_be_title = |row| may_have_title && filled_cells(row) == 1 && !has_key(row);
+    let mut title_rows = rows.iter().position(|row| !may_be_title(row)).unwrap_or(0);
+    let mut is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], &rows[title_rows..]);
+
+    // pandas and R write the header of a single column after an empty cell for the index.
+    if is_ambiguous && rows[0].len() > 1 && !has_key(&rows[title_rows]) {
+        title_rows = 0;
+        is_ambiguous = false;
+    }
+
     let table = &rows[title_rows..];
-    let width = table.first()?.len();
+    let has_row_names = has_row_names(sample, separator, table);
+    let width = match &settings.columns {
+        Some(columns) => {
+            let widest = table.iter().map(ByteRecord::len).max()?;
+            widest.min(columns.split(',').count())
+        }
+        None => table.first()?.len() + usize::from(has_row_names),
+    };
     let matching_rows = table.iter().filter(|row| row.len() == width).count();
 
     // Do not mistake a one-column file with stray separators for a title followed by a table.
     let is_table = title_rows == 0 || (matching_rows > 1 && 2 * matching_rows > table.len());
-    let is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], table);
     let layout = Layout {
         separator,
         title_rows,
         is_ambiguous,
+        has_row_names,
     };
     (width > 1 && is_table).then_some(((matching_rows, width), layout))
+}
+
+/// Returns whether each row starts with a name for which the header has no cell. A separator in an
+/// unquoted cell also widens a row, so this needs R's quotes, or tabs, which cells rarely contain.
+fn has_row_names(sample: &[u8], separator: u8, table: &[ByteRecord]) -> bool {
+    let [header, rows @ ..] = table else {
+        return false;
+    };
+    let rows = &rows[..rows.len().min(ROW_NAME_SAMPLE)];
+
+    let is_quoted = |row: &ByteRecord| {
+        let start = row.position().map_or(0, |at| at.byte() as usize);
+        sample[start..].trim_ascii_start().starts_with(b"\"")
+    };
+    let has_tabs = separator == b'\t' && header.len() > 1;
+    let has_name = |row: &ByteRecord| {
+        row.len() == header.len() + 1 && (has_tabs || (is_quoted(header) && is_quoted(row)))
+    };
+
+    // Rows are also wider if they end with a separator, or if the first line is a preamble.
+    rows.iter().all(has_name)
+        && rows.iter().any(|row| !row[header.len()].is_empty())
+        && !starts_with_names(rows)
 }
 
 /// Returns whether `title` is clearly not the header: either it is padded with separators, as in
 /// spreadsheets, or the next row looks like column names rather than data.
 fn is_clearly_title(title: &ByteRecord, table: &[ByteRecord]) -> bool {
     let first_filled = |row: &ByteRecord| row.iter().position(|cell| !cell.trim_ascii().is_empty());
+    let ends_with_separator = title[title.len() - 1].trim_ascii().is_empty();
+    let is_padded =
+        ends_with_separator || (title.len() > 1 && first_filled(title) <= first_filled(&table[0]));
+    is_padded || starts_with_names(table)
+}
+
+/// Returns whether the first row is the only one without digits.
+fn starts_with_names(table: &[ByteRecord]) -> bool {
     let has_digits = |row: &ByteRecord| row.as_slice().iter().any(u8::is_ascii_digit);
-    let is_padded = title.len() > 1 && first_filled(title) <= first_filled(&table[0]);
-    is_padded || (!has_digits(&table[0]) && table[1..].iter().all(has_digits))
+    !has_digits(&table[0]) && table[1..].iter().all(has_digits)
 }

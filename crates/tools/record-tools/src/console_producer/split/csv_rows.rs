@@ -1,8 +1,7 @@
-//! `--input csv` sends each row as a JSON object whose field names come from the header.
+//! `--input csv` sends each row as a JSON object whose field names come from the header or from
+//! `--columns`.
 //!
 //! Invariant: cells are never dropped or shifted. An ambiguous row fails with its line number.
-
-use std::collections::HashSet;
 
 use anyhow::{Context, bail};
 use csv::{ByteRecord, Reader, StringRecord};
@@ -10,13 +9,13 @@ use ottla_cli::exit::excerpt;
 use ottla_schema::Schema;
 use ottla_wire::common::text;
 
+use super::csv_header::{Header, is_number, looks_like_data};
 use super::csv_layout::{self, Settings, filled_cells};
-use super::csv_types::{CellType, FieldTypes};
 use super::stream::{Item, Stream};
 
 pub(super) fn split(
     stream: &mut Stream,
-    settings: Settings,
+    settings: &Settings,
     key_field: Option<&str>,
     schema: Option<&dyn Schema>,
 ) -> anyhow::Result<()> {
@@ -26,7 +25,8 @@ pub(super) fn split(
         reader: csv_layout::reader(stream, layout.separator),
         parsed: ByteRecord::new(),
         trimmed_columns: Vec::new(),
-        is_past_header: false,
+        // Without a header, the first row does not decide which columns are trimmed.
+        is_past_header: settings.columns.is_some() && settings.header_line.is_none(),
     };
 
     let mut cells = StringRecord::new();
@@ -51,7 +51,38 @@ pub(super) fn split(
             "using line {line} as the header ({names}); --header-line selects another"
         )));
     }
-    let header = Header::new(&cells, line, settings, key_field, schema)?;
+
+    let first_row = cells.clone();
+    let mut names: Vec<&str> = first_row.iter().collect();
+    let mut origin = format!("the header on line {line}");
+    let mut has_header = true;
+    if let Some(columns) = &settings.columns {
+        names = columns.split(',').map(str::trim).collect();
+        origin = "--columns".to_owned();
+        has_header = settings.header_line.is_some() || first_row == names;
+    } else if layout.has_row_names {
+        names.insert(0, "");
+    } else if settings.header_line.is_none() && key_field.is_none() && looks_like_data(&cells) {
+        let advice = format!("name the columns with --columns, or add --header-line {line}");
+        // Whole numbers and text may be names, but a row of only fractions is data.
+        let is_data = |cell: &&str| is_number(cell) && cell.contains('.');
+        if !names.iter().all(is_data) {
+            bail!("line {line} looks like data, not column names; {advice} if it is the header");
+        }
+
+        rows.push(Item::Warning(format!(
+            "line {line} has only fractions, so it is sent as data; {advice} if it is the header"
+        )));
+        names.fill("");
+        origin = format!("line {line}");
+        has_header = false;
+    }
+
+    let mut header = Header::new(&names, origin, key_field, schema)?;
+    let used_columns = &mut settings.used_columns.lock();
+    if !has_header {
+        header.push_record(rows.reader.get_mut(), &cells, line, used_columns)?;
+    }
 
     // Only the last row can be a row of totals, so each row overwrites this.
     let mut totals_line = None;
@@ -60,12 +91,13 @@ pub(super) fn split(
             .iter()
             .any(|word| cells[0].eq_ignore_ascii_case(word))
             .then_some(line);
-        let is_header = cells.len() > 1 && cells == header.names;
-        rows.push(if is_header {
-            Item::Warning(format!("skipped the repeated header on line {line}"))
+
+        if has_header && cells.len() > 1 && cells == first_row {
+            let warning = format!("skipped the repeated header on line {line}");
+            rows.push(Item::Warning(warning));
         } else {
-            header.record(&cells, line)?
-        });
+            header.push_record(rows.reader.get_mut(), &cells, line, used_columns)?;
+        }
     }
 
     if let Some(line) = totals_line {
@@ -181,111 +213,4 @@ fn check_cell_quotes<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
     // Only whitespace may follow the closing quote.
     let (content, after) = cell.split_at_checked(length)?;
     after.trim_ascii().is_empty().then_some(content)
-}
-
-struct Header {
-    line: u64,
-    names: StringRecord,
-    types: Vec<CellType>,
-    /// The number of columns without the unnamed ones at the end.
-    min_width: usize,
-    key_column: Option<usize>,
-}
-
-impl Header {
-    fn new(
-        names: &StringRecord,
-        line: u64,
-        settings: Settings,
-        key_field: Option<&str>,
-        schema: Option<&dyn Schema>,
-    ) -> anyhow::Result<Header> {
-        let mut seen = HashSet::new();
-        let mut min_width = 0;
-        for (column, name) in (1..).zip(names).filter(|(_, name)| !name.is_empty()) {
-            let is_number =
-                name.bytes().any(|byte| byte.is_ascii_digit()) && name.parse::<f64>().is_ok();
-            let is_year = column > 1 && matches!(name.parse::<u16>(), Ok(1900..=2100));
-            if is_number && !is_year && settings.header_line.is_none() && key_field.is_none() {
-                bail!(
-                    "line {line} looks like data, not column names; add a header row, or confirm \
-                     this one with --header-line {line}"
-                );
-            }
-            if !seen.insert(name) {
-                bail!(
-                    "line {line}: two columns are named '{}'; rename one",
-                    excerpt(name)
-                );
-            }
-            min_width = column;
-        }
-
-        let find = |field: &str| {
-            let all = || excerpt(names.iter().collect::<Vec<_>>().join(", "));
-            names
-                .iter()
-                .position(|name| name == field)
-                .with_context(|| format!("line {line} has no column '{field}'; found: {}", all()))
-        };
-
-        let types = FieldTypes::from_schema(schema);
-        let types = names.iter().map(|name| types.column_type(name)).collect();
-        Ok(Header {
-            line,
-            names: names.clone(),
-            types,
-            min_width,
-            key_column: key_field.map(find).transpose()?,
-        })
-    }
-
-    fn record(&self, cells: &StringRecord, line: u64) -> anyhow::Result<Item> {
-        let width = cells.len();
-        let expected = self.names.len();
-        if !(self.min_width..=expected).contains(&width) {
-            let advice = if width > expected {
-                "quote cells that contain the separator"
-            } else {
-                "add the missing cells or remove the row"
-            };
-            let plural = if width == 1 { "" } else { "s" };
-            bail!(
-                "line {line} has {width} column{plural}, but the header on line {} has \
-                 {expected}; {advice}, or set --header-line",
-                self.line
-            );
-        }
-
-        let mut value = Vec::with_capacity(
-            self.names.as_slice().len() + cells.as_slice().len() + 6 * width + 2,
-        );
-        value.push(b'{');
-        for (at, (name, cell)) in self.names.iter().zip(cells).enumerate() {
-            if !name.is_empty() {
-                self.types[at].write_field(name, cell, &mut value);
-            } else if !cell.trim().is_empty() {
-                bail!(
-                    "line {line} has a value in column {}, which has no name on line {}; name it, \
-                     or set --header-line",
-                    at + 1,
-                    self.line
-                );
-            }
-        }
-        value.pop_if(|last| *last == b',');
-        value.push(b'}');
-
-        let key = self
-            .key_column
-            .map(|at| cells.get(at).unwrap_or_default().as_bytes().to_vec());
-        if key.as_ref().is_some_and(Vec::is_empty) {
-            bail!("line {line}: the key column is empty; fill it in or remove the row");
-        }
-        Ok(Item::Record {
-            number: line,
-            key,
-            value,
-        })
-    }
 }

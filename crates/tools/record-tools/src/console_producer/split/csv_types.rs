@@ -82,6 +82,10 @@ pub(super) struct CellType {
 }
 
 impl CellType {
+    pub(super) fn accepts_empty_cell(self) -> bool {
+        self.string || self.null
+    }
+
     /// Appends `"name":value,`. A cell that does not fit stays a string, for the encoder to reject.
     pub(super) fn write_field(self, name: &str, cell: &str, out: &mut Vec<u8>) {
         let literal = match cell {

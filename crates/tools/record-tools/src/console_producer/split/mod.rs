@@ -1,6 +1,7 @@
 //! Splits input into records by something other than lines: by file, by a delimiter, by JSON value
 //! or by CSV row. The parsers block, so they run on their own thread.
 
+mod csv_header;
 mod csv_layout;
 mod csv_rows;
 mod csv_types;
@@ -61,6 +62,10 @@ impl InputSplitter {
                 "--header-line requires --input csv, and counts lines from 1",
             ));
         }
+        let columns = options.value("columns")?.map(str::to_owned);
+        if columns.is_some() && input != Some("csv") {
+            return Err(Usage::new("--columns requires --input csv"));
+        }
         if options.has("tombstone") && options.has("key") {
             options.conflict("key", &["file", "delimiter"])?;
         }
@@ -70,17 +75,17 @@ impl InputSplitter {
             ));
         }
 
-        let format = match (input, delimiter.as_deref()) {
-            (Some("csv"), None) => Format::Csv(csv_layout::Settings {
-                separator: None,
+        let csv = |separator| {
+            Format::Csv(csv_layout::Settings {
+                separator,
                 header_line,
-            }),
-            (Some("csv"), Some(&[byte])) if !b"\"\r\n".contains(&byte) => {
-                Format::Csv(csv_layout::Settings {
-                    separator: Some(byte),
-                    header_line,
-                })
-            }
+                columns,
+                used_columns: Arc::default(),
+            })
+        };
+        let format = match (input, delimiter.as_deref()) {
+            (Some("csv"), None) => csv(None),
+            (Some("csv"), Some(&[byte])) if !b"\"\r\n".contains(&byte) => csv(Some(byte)),
             (Some("csv"), _) => {
                 return Err(Usage::new(
                     "with --input csv, --delimiter is one character between columns, such as ';' \
@@ -168,7 +173,7 @@ impl InputSplitter {
             Format::WholeFiles => queue_whole_file(stream, number, key_field, schema.is_some()),
             Format::Delimited(delimiter) => delimiter.split(stream, key_field),
             Format::JsonValues => json_values::split(stream, key_field),
-            Format::Csv(settings) => csv_rows::split(stream, *settings, key_field, schema),
+            Format::Csv(settings) => csv_rows::split(stream, settings, key_field, schema),
         }
     }
 }

@@ -9,6 +9,8 @@ use std::io::{self, Read};
 use ottla_wire::common::text;
 use tokio::sync::mpsc;
 
+use crate::console_producer::input::encoding_warning;
+
 /// The size of one read, and the approximate maximum size of a batch, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -124,12 +126,7 @@ impl Stream {
         if matches!(text, Cow::Owned(_))
             && !std::mem::replace(&mut self.has_warned_of_encoding, true)
         {
-            let warning = format!(
-                "line {} is not UTF-8, so it is read as Windows-1252; convert other encodings to \
-                 UTF-8 first",
-                self.line
-            );
-            self.batch.push(Item::Warning(warning));
+            self.batch.push(Item::Warning(encoding_warning(self.line)));
         }
         text
     }

@@ -1,0 +1,76 @@
+//! `--dry-run` prints each record instead of passing it to the producer.
+
+use std::io::Write;
+
+use ottla_cli::output::Format;
+use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
+
+use super::{Input, SendLoop};
+use crate::readable::{self, Layout};
+use crate::record_json;
+
+impl SendLoop<'_> {
+    /// Prints a record on one line. `input` is that record before it was encoded.
+    pub(super) fn print_record<'r>(
+        &mut self,
+        session: &mut Session,
+        input: ProducerRecord<'r>,
+        mut record: ProducerRecord<'r>,
+    ) -> anyhow::Result<()> {
+        self.check_size(&record)?;
+        self.deliveries.accepted += 1;
+
+        // Lines get the time at which they are read, which says nothing about a later run.
+        if matches!(self.args.input, Input::Lines(_)) {
+            record.timestamp = self.args.timestamp;
+        }
+
+        let mut line = Vec::new();
+        if session.format() == Format::Json {
+            record_json::write_unsent(&mut line, &record);
+        } else {
+            // JSON is more readable than the bytes that a schema makes of it.
+            let [key_source, value_source] = self
+                .has_schema
+                .map(|has_schema| if has_schema { input } else { record });
+            record.key = key_source.key;
+            record.value = value_source.value;
+            write_plain(&mut line, &record, self.args.topic.is_none())?;
+        }
+        session.out.write_all(&line)?;
+
+        // The next record of a pipe may be slow to arrive.
+        if !self.is_validated {
+            session.out.flush()?;
+        }
+        Ok(())
+    }
+}
+
+/// Writes the fields that are set, with tabs between them, in the order of Kafka's consumer.
+fn write_plain(
+    out: &mut Vec<u8>,
+    record: &ProducerRecord<'_>,
+    names_topic: bool,
+) -> std::io::Result<()> {
+    let text = |bytes: Option<&[u8]>| readable::render(bytes.unwrap_or(b"null"), Layout::OneLine);
+
+    if names_topic {
+        write!(out, "Topic:{}\t", record.topic)?;
+    }
+    if let Some(timestamp) = record.timestamp {
+        write!(out, "CreateTime:{timestamp}\t")?;
+    }
+    if let Some(partition) = record.partition {
+        write!(out, "Partition:{partition}\t")?;
+    }
+    for header in record.headers {
+        let (name, value) = (text(Some(&header.key)), text(header.value.as_deref()));
+        write!(out, "{name}:{value}\t")?;
+    }
+    if record.key.is_some() {
+        write!(out, "{}\t", text(record.key))?;
+    }
+    writeln!(out, "{}", text(record.value))
+}

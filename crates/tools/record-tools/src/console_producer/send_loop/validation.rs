@@ -1,0 +1,133 @@
+//! Reads a regular file once without sending, so that an invalid record cannot leave half of it in
+//! the topic. A pipe can be read only once, so its records are checked as they arrive.
+//!
+//! Invariant: both passes use the same readers and encoders. Of the records, validation keeps only
+//! the highest partition of each topic.
+
+use std::io::{Seek, SeekFrom};
+use std::sync::atomic::Ordering;
+
+use ottla_cli::exit::Failure;
+use ottla_cli::session::Session;
+use ottla_client::producer::ProducerRecord;
+
+use super::{Input, PendingRecord, SendLoop};
+use crate::console_producer::source;
+
+/// What the records of a file need from their topic.
+pub(super) struct TopicUse {
+    highest_partition: Option<i32>,
+    /// The first line that names this partition.
+    line: u64,
+    exported_from: Option<String>,
+}
+
+impl SendLoop<'_> {
+    /// Validates the input if it consists of regular files, and rewinds them.
+    pub(super) async fn validate_files(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        let args = self.args;
+        let needs_validation = match args.input {
+            // Kafka's tool sends the lines before an invalid one, and so does this.
+            Input::Lines(_) | Input::Keys => args.split.is_some() || self.encoder.is_some(),
+            Input::Template(_) | Input::Json => true,
+            Input::OneTombstone | Input::Generated(_) => false,
+        };
+        if !needs_validation || !args.behavior.validates_files {
+            return Ok(());
+        }
+
+        // Standard input need not be at the start of its file.
+        let mut starts = Vec::new();
+        for path in &args.paths {
+            if source::size(path)?.is_none() {
+                return Ok(());
+            }
+            starts.push(source::open(path)?.stream_position()?);
+        }
+
+        self.is_validating = true;
+        self.progress.restart(true);
+        match &args.split {
+            Some(splitter) => self.send_split_input(session, splitter).await?,
+            None => self.send_streamed_lines(session).await?,
+        }
+        self.json_splitter.finish()?;
+        self.progress.restart(false);
+        self.check_topics(session).await?;
+
+        for (path, start) in args.paths.iter().zip(starts) {
+            source::open(path)?.seek(SeekFrom::Start(start))?;
+        }
+        self.bytes_read.store(0, Ordering::Relaxed);
+        self.line = 0;
+        self.is_validating = false;
+        self.is_validated = true;
+        Ok(())
+    }
+
+    /// Checks that a record can be encoded and is not too large, without registering its schema.
+    pub(super) fn validate_record(
+        &mut self,
+        record: ProducerRecord<'_>,
+        exported_from: Option<&str>,
+    ) -> anyhow::Result<()> {
+        match &self.encoder {
+            Some(encoder) => {
+                let encoded = encoder.convert(&record, &|| self.args.place(self.line))?;
+                self.check_size(&encoded.replace(record))?;
+            }
+            None => self.check_size(&record)?,
+        }
+
+        match self.topics.get_mut(record.topic) {
+            Some(known) if record.partition > known.highest_partition => {
+                known.highest_partition = record.partition;
+                known.line = self.line;
+            }
+            Some(_) => {}
+            None => {
+                let first = TopicUse {
+                    highest_partition: record.partition,
+                    line: self.line,
+                    exported_from: exported_from.map(str::to_owned),
+                };
+                self.topics.insert(record.topic.to_owned(), first);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), Failure> {
+        self.producer.check_size(record).map_err(|error| {
+            let message = format!("{}: {error}", self.args.place(self.line));
+            Failure::new(message.trim_end_matches('.'))
+                .caused_by(&error)
+                .advise("raise the limit with --command-property")
+        })
+    }
+
+    /// Finds or creates all topics and partitions that the file names.
+    async fn check_topics(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        for (topic, used) in &self.topics {
+            let exported_from = used.exported_from.as_deref();
+            let pending = PendingRecord {
+                record: ProducerRecord {
+                    topic,
+                    partition: used.highest_partition,
+                    ..self.args.base_record()
+                },
+                line: used.line,
+                exported_from,
+                partition_source: exported_from.filter(|_| self.args.partition.is_none()),
+                sent: 0,
+            };
+
+            let needed = used.highest_partition.and_then(|last| last.checked_add(1));
+            self.destination.expect_partitions(needed);
+            self.destination.check(session, &pending).await?;
+        }
+
+        self.destination.expect_partitions(None);
+        Ok(())
+    }
+}
