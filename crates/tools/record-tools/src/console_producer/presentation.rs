@@ -49,7 +49,9 @@ impl<'a> Presentation<'a> {
             session.warn("reading from the terminal; press Ctrl-D to finish");
         }
 
-        let prints_to_terminal = self.args.prints_offsets && session.terminals.stdout;
+        // The progress bar would overwrite lines that are printed on the same terminal.
+        let prints_to_terminal =
+            self.args.is_dry_run || (self.args.prints_offsets && session.terminals.stdout);
         let is_visible = self.shows_status && !reads_terminal && !prints_to_terminal;
         Progress::from_input_size(is_visible, input_bytes)
     }
@@ -86,8 +88,9 @@ impl<'a> Presentation<'a> {
             session.report(error);
         }
 
-        // The offsets replace the counts, so that all lines have the same fields.
-        if session.format() == Format::Json && !self.args.prints_offsets {
+        // Offsets or records replace the counts, so that all lines have the same fields.
+        let prints_records = self.args.prints_offsets || self.args.is_dry_run;
+        if session.format() == Format::Json && !prints_records {
             let counts = serde_json::json!({
                 "records": deliveries.accepted,
                 "failed": deliveries.failures.count(),
@@ -111,7 +114,7 @@ impl<'a> Presentation<'a> {
         } else {
             self.shows_status && session.format() != Format::Json
         };
-        if !is_wanted {
+        if !is_wanted || (has_error && args.is_dry_run) {
             return;
         }
 
@@ -120,6 +123,16 @@ impl<'a> Presentation<'a> {
             None => String::new(),
         };
         let when = if has_error { " before the error" } else { "" };
-        let _ = writeln!(session.err, "Sent {}{to_topic}{when}.", record_count(sent));
+        let verb = if args.is_dry_run {
+            "Would send"
+        } else {
+            "Sent"
+        };
+        let _ = session.out.flush();
+        let _ = writeln!(
+            session.err,
+            "{verb} {}{to_topic}{when}.",
+            record_count(sent)
+        );
     }
 }
