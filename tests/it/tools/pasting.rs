@@ -60,6 +60,50 @@ async fn pasted_lines_are_shown_and_sent_without_another_key() {
 }
 
 #[tokio::test]
+async fn pasted_control_characters_are_sent_unchanged() {
+    let broker = broker();
+    let mut screen = prompt(&broker, "kafka-console-producer --topic t").await;
+    screen
+        .until("bracketed paste", vt100::Screen::bracketed_paste)
+        .await;
+
+    // The paste takes many reads, so some of it arrives while a record is being sent.
+    let line = "8=FIX.4.4\x019=12\x01\x03\x04\x1a\x1c\x1f\x7f\x1b[A.";
+    let lines = [line; 2000];
+    screen.keys(&format!("\x1b[200~{}\x1b[201~\r\x04", lines.join("\r")));
+    assert_eq!(screen.ends().await, Some(0));
+    assert!(values(&broker) == lines, "{:?}", values(&broker).last());
+}
+
+#[tokio::test]
+async fn pasted_indented_json_gets_one_notice() {
+    let broker = broker();
+    let mut screen = prompt(&broker, "ottla produce t").await;
+    let document = "\x1b[200~{\r  \"a\": 1\r}\r\x1b[201~";
+    screen.keys(&format!("{{\"a\": 1}}\r{document}{document}\x04"));
+    assert_eq!(screen.ends().await, Some(0));
+
+    screen
+        .shows(&[">{\"a\": 1} \n >{ \n ottla produce: the input looks like multi-line JSON"])
+        .await;
+    let output = String::from_utf8_lossy(&screen.bytes()).into_owned();
+    assert_eq!(output.matches("multi-line JSON").count(), 1);
+}
+
+#[tokio::test]
+async fn the_terminal_is_restored_after_a_signal_or_an_unfinished_paste() {
+    let broker = broker();
+    let mut screen = prompt(&broker, "ottla produce t").await;
+    screen.signal(rustix::process::Signal::TERM);
+    assert_eq!(screen.ends().await, Some(143));
+
+    let mut screen = prompt(&broker, "ottla produce t").await;
+    screen.keys("\x1b[200~half").shows(&[">half"]).await;
+    screen.keys("\x03");
+    assert_eq!(screen.ends().await, Some(130));
+}
+
+#[tokio::test]
 async fn thousands_of_lines_and_long_lines_arrive_whole_before_ctrl_d() {
     let broker = broker();
     let long = format!(r#"{{"text": "{}"}}"#, "日本語 é😀".repeat(5000));

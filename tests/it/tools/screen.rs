@@ -223,7 +223,10 @@ impl Screen {
 }
 
 pub(crate) fn is_normal(screen: &vt100::Screen) -> bool {
-    !screen.alternate_screen() && !screen.hide_cursor() && !screen.inverse()
+    !screen.alternate_screen()
+        && !screen.hide_cursor()
+        && !screen.inverse()
+        && !screen.bracketed_paste()
 }
 
 /// Returns the screen's text, with exactly one space around each word.

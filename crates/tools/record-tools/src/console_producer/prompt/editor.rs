@@ -44,6 +44,7 @@ pub(super) struct Editor {
     input: Vec<u8>,
     consumed: usize,
     previous: PreviousKey,
+    is_pasting: bool,
     line: Vec<u8>,
     cursor: usize,
     max_length: usize,
@@ -74,12 +75,23 @@ impl Editor {
         self.input.extend_from_slice(bytes);
     }
 
+    /// Returns whether the terminal has more of a paste to send.
+    pub(super) fn awaits_paste_end(&self) -> bool {
+        let unread = &self.input[self.consumed..];
+        let last = |marker| memmem::rfind(unread, marker);
+
+        match last(keys::PASTE_END) {
+            None if self.is_pasting => true,
+            end => last(keys::PASTE_START) > end,
+        }
+    }
+
     /// Handles keys up to the next event. Returns `None` when it needs more input.
     pub(super) fn next(&mut self) -> Option<Event> {
         let input = take(&mut self.input);
         let mut event = None;
         while event.is_none()
-            && let Some((key, length)) = keys::decode(&input[self.consumed..])
+            && let Some((key, length)) = self.decode(&input[self.consumed..])
         {
             let first_byte = input[self.consumed];
             self.consumed += length;
@@ -90,7 +102,21 @@ impl Editor {
         event
     }
 
+    fn decode<'a>(&self, input: &'a [u8]) -> Option<(Key<'a>, usize)> {
+        if self.is_pasting {
+            keys::decode_pasted(input)
+        } else {
+            keys::decode(input)
+        }
+    }
+
     fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
+        // These are not keys, so they neither end a search nor count as the previous key.
+        if matches!(key, Key::PasteStart | Key::PasteEnd) {
+            self.is_pasting = key == Key::PasteStart;
+            return None;
+        }
+
         let previous = take(&mut self.previous);
         if let Some(query) = self.search.take()
             && self.continue_search(query, key)
@@ -132,7 +158,7 @@ impl Editor {
             Key::Interrupt => return Some(Event::Typed(PromptInput::Interrupted)),
             Key::ClearScreen => return Some(Event::ClearScreen),
             Key::Suspend => return Some(Event::Suspend),
-            Key::Cancel | Key::Unknown => {}
+            Key::Cancel | Key::PasteStart | Key::PasteEnd | Key::Unknown => {}
         }
         None
     }
@@ -405,6 +431,36 @@ mod tests {
             ["a", "k\tv", "Olá 😀", "", ""]
         );
         assert_eq!(lines("\x1b[200~a\rb\x1b[201~c\r"), ["a", "bc"]);
+    }
+
+    #[test]
+    fn pasted_control_characters_are_text() {
+        for text in [
+            "8=FIX\x019=12\x01",
+            "k\x1fv\x7f\x15\0",
+            "\x03\x04\x1a\x1c\x16",
+            "\x1b[A\x1b[20\x1b[200~\x1b",
+        ] {
+            let keys = format!("\x1b[200~{text}\r\n{text}\x1b[201~\x01!\r");
+            assert_eq!(lines(&keys), [text, &format!("!{text}")], "{text:?}");
+        }
+        assert_eq!(lines("ab\rc\r\x12\x1b[200~b\x1b[201~\r")[2], "ab");
+    }
+
+    #[test]
+    fn a_paste_is_open_until_its_end_has_been_read() {
+        for (input, is_open) in [
+            ("a\rb", false),
+            ("a\r\x1b[200~b", true),
+            ("\x1b[200~a\rb", true),
+            ("\x1b[200~a\rb\x1b[201~", false),
+            ("\x1b[200~a\r\x1b[201~\x1b[200~", true),
+        ] {
+            let mut editor = Editor::new(20);
+            editor.feed(input.as_bytes());
+            editor.next();
+            assert_eq!(editor.awaits_paste_end(), is_open, "{input:?}");
+        }
     }
 
     #[test]

@@ -3,7 +3,12 @@
 const ESCAPE: u8 = 0x1b;
 const DELETE: u8 = 0x7f;
 pub(super) const CTRL_D: u8 = 0x04;
+pub(super) const CTRL_C: u8 = 0x03;
 const CTRL_U: u8 = 0x15;
+
+/// A terminal in bracketed paste mode puts pasted text between these.
+pub(super) const PASTE_START: &[u8] = b"\x1b[200~";
+pub(super) const PASTE_END: &[u8] = b"\x1b[201~";
 
 /// The maximum number of bytes between `ESC [` and the last byte of a key's sequence.
 const MAX_PARAMETERS: usize = 16;
@@ -43,6 +48,8 @@ pub(super) enum Key<'a> {
     EndOfInput,
     Interrupt,
     Suspend,
+    PasteStart,
+    PasteEnd,
     Unknown,
 }
 
@@ -90,6 +97,20 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
     Some((key, 1))
 }
 
+/// Like [`decode`], but within a paste, where everything but a line end is text.
+pub(super) fn decode_pasted(input: &[u8]) -> Option<(Key<'_>, usize)> {
+    if input.starts_with(PASTE_END) || matches!(input.first()?, b'\r' | b'\n') {
+        return decode(input);
+    }
+    if PASTE_END.starts_with(input) {
+        return None;
+    }
+
+    let length =
+        memchr::memchr3(ESCAPE, b'\r', b'\n', &input[1..]).map_or(input.len(), |at| at + 1);
+    Some((Key::Text(&input[..length]), length))
+}
+
 /// Decodes input that starts with Escape, which is also how a terminal sends Alt with a key.
 fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
     let key = match *input.get(1)? {
@@ -123,7 +144,8 @@ fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
         (_, b'H') | (b"1" | b"7", b'~') => Key::Move(Motion::Start),
         (_, b'F') | (b"4" | b"8", b'~') => Key::Move(Motion::End),
         (b"3", b'~') => Key::Delete(Motion::Right),
-        // Also ignores bracketed paste markers, so pasted lines are treated as typed.
+        (b"200", b'~') => Key::PasteStart,
+        (b"201", b'~') => Key::PasteEnd,
         (_, b'@'..=b'~') => Key::Unknown,
         _ => return Some((Key::Unknown, end)),
     };

@@ -26,6 +26,11 @@ use editor::{Editor, Event, escape_for_terminal};
 
 const CLEAR_ROW: &str = "\r\x1b[K";
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
+const ENABLE_BRACKETED_PASTE: &str = "\x1b[?2004h";
+const DISABLE_BRACKETED_PASTE: &str = "\x1b[?2004l";
+
+/// `_POSIX_VDISABLE`, which turns off a special character of the terminal.
+const NO_CHARACTER: u8 = if cfg!(target_os = "linux") { 0 } else { 0xff };
 
 /// The size of a terminal's input queue on Linux.
 const READ_SIZE: usize = 4096;
@@ -45,7 +50,7 @@ pub(super) struct Prompt {
     editor: Editor,
     /// The terminal settings to restore. `None` for a dumb terminal, left in canonical mode.
     original: Option<Termios>,
-    /// Whether Ctrl-C and Ctrl-Z raise signals, which is needed while input is not being read.
+    /// Whether Ctrl-C raises a signal, which is needed while input is not being read.
     sends_signals: bool,
     /// Whether the cursor is in the row of the prompt.
     is_shown: bool,
@@ -109,9 +114,11 @@ impl Prompt {
         Ok(())
     }
 
-    /// In canonical mode, a read ends at a line end or at Ctrl-D, which the kernel removes.
+    /// In canonical mode, a read ends at a line end or at Ctrl-D, which the kernel removes. The
+    /// kernel has done the editing, so the bytes are as literal as a paste.
     fn feed_canonical(&mut self, bytes: &[u8]) {
-        self.editor.feed(bytes);
+        self.editor
+            .feed(&[keys::PASTE_START, bytes, keys::PASTE_END].concat());
         if !bytes.ends_with(b"\n") {
             self.editor.feed(&[keys::CTRL_D]);
         }
@@ -143,6 +150,9 @@ impl Prompt {
                     } else if bytes.is_empty() {
                         // The terminal was closed.
                         return Ok(PromptInput::End);
+                    } else if bytes == [keys::CTRL_C] && self.editor.awaits_paste_end() {
+                        // This byte on its own was typed, so the end of the paste was lost.
+                        return Ok(PromptInput::Interrupted);
                     } else {
                         self.editor.feed(&bytes);
                     }
@@ -153,7 +163,8 @@ impl Prompt {
 
     /// Leaves a finished line on the screen in full.
     fn finish(&mut self, typed: PromptInput) -> io::Result<PromptInput> {
-        if !self.sends_signals {
+        // The kernel would take a pasted 0x03 for Ctrl-C.
+        if !self.sends_signals && !self.editor.awaits_paste_end() {
             self.set_raw_mode(true)?;
         }
 
@@ -188,7 +199,10 @@ impl Prompt {
         } else {
             format!("\r>{before}")
         };
-        print(&format!("{CLEAR_ROW}>{before}{after}{back}"))
+        // A shell turns bracketed paste off while the tool is suspended, so set it each time.
+        print(&format!(
+            "{ENABLE_BRACKETED_PASTE}{CLEAR_ROW}>{before}{after}{back}"
+        ))
     }
 
     /// Removes the prompt, so that a message can take its row. [`Prompt::next`] draws it again.
@@ -220,6 +234,9 @@ impl Prompt {
         raw.local_modes
             .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
         raw.local_modes.set(LocalModes::ISIG, sends_signals);
+        // As signals, Ctrl-Z and Ctrl-\ would not restore the terminal. The editor handles them.
+        raw.special_codes[SpecialCodeIndex::VSUSP] = NO_CHARACTER;
+        raw.special_codes[SpecialCodeIndex::VQUIT] = NO_CHARACTER;
         raw.special_codes[SpecialCodeIndex::VMIN] = 1;
         raw.special_codes[SpecialCodeIndex::VTIME] = 0;
         Ok(tcsetattr(io::stdin(), OptionalActions::Now, &raw)?)
@@ -231,6 +248,7 @@ impl Prompt {
             let _ = print("\n");
         }
         if let Some(original) = &self.original {
+            let _ = print(DISABLE_BRACKETED_PASTE);
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, original);
         }
     }
