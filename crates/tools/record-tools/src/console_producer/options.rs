@@ -266,7 +266,7 @@ impl ProducerArgs {
     }
 
     pub(super) fn reads_stdin_lines(&self) -> bool {
-        self.split.is_none() && self.paths == [STDIN]
+        self.split.is_none() && self.paths == [STDIN] && !matches!(self.input, Input::OneTombstone)
     }
 
     pub(super) fn has_value_serializer(&self) -> bool {
