@@ -304,6 +304,7 @@ fn print_report(session: &mut Session, report: Report, request: &Request) -> any
         }
         Format::Table => {
             let text = description::format_table(&report.topics, session.width(), session.color());
+            let text = session.complete_commands(&text);
             session.out.write_all(text.as_bytes())?;
         }
         Format::Json => print_json(session, &report.topics)?,
