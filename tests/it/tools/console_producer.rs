@@ -378,8 +378,8 @@ async fn a_topic_copy_completes_or_does_not_start() {
     assert_eq!(
         printed(&send(&broker, &["--input=json", "--topic=one"], copied.as_bytes()).await),
         "! kafka-console-producer: topic 'one' has 1 partition, but its records come from 'three', \
-         which has 3 (nothing was sent); add partitions with kafka-topics --alter --topic one \
-         --partitions 3, or let keys choose them with --repartition\nexit code 1\n"
+         which has 3 (nothing was sent); add partitions with 'kafka-topics --alter --topic one \
+         --partitions 3', or let keys choose them with --repartition\nexit code 1\n"
     );
     let unknown = send(
         &broker,
@@ -505,8 +505,8 @@ async fn a_topic_is_created_on_first_use_and_a_partition_is_not() {
     assert_eq!(
         printed(&send(&broker, &["--topic", "new", "--partition", "7"], b"x\n").await),
         "! kafka-console-producer: topic 'new' has 1 partition, but line 1 names partition 7, \
-         counted from 0 (nothing was sent); add partitions with kafka-topics --alter --topic new \
-         --partitions 8\nexit code 1\n"
+         counted from 0 (nothing was sent); add partitions with 'kafka-topics --alter --topic new \
+         --partitions 8'\nexit code 1\n"
     );
     assert_eq!(
         printed(&send(&broker, &["--topic", "a/b"], b"x\n").await),

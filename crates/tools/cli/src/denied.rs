@@ -11,8 +11,9 @@ const DENIAL_PHRASES: [&str; 5] = [
     " permission.",
 ];
 
-/// Returns advice if the message is an authorization error.
-pub(crate) fn advice(message: &str) -> Option<String> {
+/// Returns advice if the message is an authorization error. `address` is the flag for the cluster;
+/// the administrator needs other credentials than the user.
+pub(crate) fn advice(message: &str, address: &str) -> Option<String> {
     let message = message
         .to_lowercase()
         .replace("transactional id", "transactional-id");
@@ -33,7 +34,7 @@ pub(crate) fn advice(message: &str) -> Option<String> {
     };
     Some(format!(
         "an administrator can find the missing permission with 'kafka-acls --explain --principal \
-         User:NAME {resource}'"
+         User:NAME {resource}{address}'"
     ))
 }
 
@@ -65,10 +66,10 @@ mod tests {
             ("Authorization failed.", "...'"),
         ] {
             assert!(
-                advice(message).is_some_and(|advice| advice.ends_with(end)),
+                advice(message, "").is_some_and(|advice| advice.ends_with(end)),
                 "{message}"
             );
         }
-        assert_eq!(advice("cannot read x: Permission denied"), None);
+        assert_eq!(advice("cannot read x: Permission denied", ""), None);
     }
 }

@@ -269,6 +269,8 @@ impl Session {
             self.consent.give();
         }
 
+        // The advice after a denial is `--explain`, which must not recommend itself.
+        self.has_advised = !options.occurrences(&["explain"]).is_empty();
         self.typed_flags = TypedFlags::read(options);
         self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
@@ -487,7 +489,17 @@ impl Session {
     /// Adds the connection flags to the commands that `text` suggests. Warnings and errors get
     /// them without this call.
     pub fn complete_commands(&self, text: &str) -> String {
-        self.suggestions.lock().complete(text).0
+        self.unambiguous_suggestions().complete(text).0
+    }
+
+    /// Returns no flags in a command with two clusters, where only the author of a message knows
+    /// which one it is about.
+    fn unambiguous_suggestions(&self) -> Suggestions {
+        if self.target_flags().is_empty() {
+            self.suggestions.lock().clone()
+        } else {
+            Suggestions::default()
+        }
     }
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
@@ -497,11 +509,11 @@ impl Session {
             message = message.replace(phrase, replacement);
         }
 
-        let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
+        let advice = denied::advice(&message, &self.unambiguous_suggestions().address)
+            .filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
 
         let message = self.complete_commands(&message);
-        let advice = advice.map(|advice| self.complete_commands(&advice));
         Failure {
             message: if self.compat {
                 message

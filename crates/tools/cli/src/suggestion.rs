@@ -40,7 +40,8 @@ const CLUSTER_COMMANDS: [&str; 22] = [
 ];
 
 /// A command with one of these flags is complete.
-const FINAL_FLAGS: [&str; 5] = [
+const FINAL_FLAGS: [&str; 6] = [
+    "--command-config",
     "--help",
     "--bootstrap-",
     "--profile",
@@ -75,6 +76,8 @@ const CONFIG_FILE_FLAGS: [&str; 6] = [
 #[derive(Clone, Debug, Default)]
 pub struct Suggestions {
     pub cluster: String,
+    /// The cluster without the credentials, for a command that somebody else has to run.
+    pub address: String,
     pub registry: String,
     pub connect: String,
 }
@@ -119,7 +122,9 @@ impl Suggestions {
 /// Returns `topics` for both `ottla topics …` and `kafka-topics …`.
 fn noun(text: &str) -> Option<&str> {
     if let Some(words) = text.strip_prefix("ottla ") {
-        return words.split([' ', '\'']).next();
+        return words
+            .split(|it: char| !it.is_ascii_lowercase() && it != '-')
+            .next();
     }
 
     // Many topics and hosts have a name that starts with `kafka-`.
@@ -184,7 +189,12 @@ fn repeated_value(name: &str, value: &str) -> Option<String> {
     if name == "command-property" {
         let (key, value) = value.split_once('=')?;
         let is_for_connection = CONNECTION_PROPERTIES.iter().any(|it| key.starts_with(it));
-        return is_for_connection.then(|| format!("{key}={}", redacted_value(key, value)));
+        let value = if key.ends_with(".location") && is_reusable(value) {
+            file_path(value)
+        } else {
+            redacted_value(key, value)
+        };
+        return is_for_connection.then(|| format!("{key}={value}"));
     }
 
     if let Some((user, _)) = value.split_once(':').filter(|_| name.ends_with("user")) {
@@ -194,15 +204,18 @@ fn repeated_value(name: &str, value: &str) -> Option<String> {
     let is_file = ["-config", "-file", "ca"]
         .iter()
         .any(|end| name.ends_with(end));
-    if !is_file {
-        return Some(value.to_owned());
-    }
+    Some(if is_file {
+        file_path(value)
+    } else {
+        value.to_owned()
+    })
+}
 
-    // A pipe such as `<(…)` is gone when the command runs, so the user has to fill it in.
-    let path = std::path::absolute(value)
-        .ok()
-        .filter(|_| is_reusable(value));
-    Some(path.map_or("FILE".to_owned(), |path| path.display().to_string()))
+/// Returns the absolute path. A pipe such as `<(…)` is gone when the command runs, so the user has
+/// to fill it in.
+fn file_path(path: &str) -> String {
+    let path = std::path::absolute(path).ok().filter(|_| is_reusable(path));
+    path.map_or("FILE".to_owned(), |path| path.display().to_string())
 }
 
 fn is_reusable(path: &str) -> bool {
@@ -251,6 +264,14 @@ impl TypedFlags {
         }
     }
 
+    /// Returns the flag for the address alone. `resolved` is the address in use.
+    pub(crate) fn address(&self, resolved: Option<&str>) -> String {
+        match resolved.filter(|_| self.address.is_empty()) {
+            Some(address) => flag("bootstrap-server", address),
+            None => self.address.clone(),
+        }
+    }
+
     /// Returns all flags for the resolved cluster.
     ///
     /// - `profile` is the profile whose properties the client uses.
@@ -262,19 +283,15 @@ impl TypedFlags {
         named: Option<&str>,
         implied: Option<&str>,
     ) -> String {
-        let mut flags = profile.map_or(String::new(), |name| flag("profile", name));
-        flags += &self.address;
+        let flags = profile.map_or(String::new(), |name| flag("profile", name));
 
         // A file or a property that names the brokers is among the other flags.
         let address = match named {
             Some(named) => Some(named).filter(|_| self.has_pipe),
             None => implied,
         };
-        if let Some(address) = address.filter(|_| self.address.is_empty()) {
-            flags += &flag("bootstrap-server", address);
-        }
 
-        flags + &self.others
+        flags + &self.address(address) + &self.others
     }
 }
 
@@ -285,6 +302,7 @@ mod tests {
     fn suggestions() -> Suggestions {
         Suggestions {
             cluster: " -b c".to_owned(),
+            address: String::new(),
             registry: " -r".to_owned(),
             connect: " -u".to_owned(),
         }

@@ -145,7 +145,7 @@ fn check_preconditions(
             "{partition} is already being reassigned"
         ))
         .advise(
-            "see kafka-reassign-partitions --list; wait for the moves or --cancel them, after \
+            "see 'kafka-reassign-partitions --list'; wait for the moves or --cancel them, after \
              'ottla cluster balancer pause' if the balancer started them",
         )),
         None => Ok(()),

@@ -186,6 +186,10 @@ async fn warn_of_data_loss(
 
         for (name, warning) in repartition_warnings(admin, &increases).await {
             session.warn(warning);
+            if let Ok(Some(owner)) = admin.topic_owner(&name).await {
+                session.warn(owner.warning(&name));
+            }
+
             let topic = format!("topic '{name}'");
             if !at_risk.contains(&topic) {
                 at_risk.push(topic);

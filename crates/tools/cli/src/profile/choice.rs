@@ -377,7 +377,7 @@ impl ProfileSelection {
     pub(crate) fn into_chooser(self) -> ProfileChooser {
         Arc::new(move |named: Option<&str>, variable: Option<&str>| {
             let profile = self.choose_or_local(named, variable)?;
-            self.suggestions.lock().cluster = self.connection_flags(&profile, named, variable);
+            self.record_connection(&profile, named, variable);
             Ok(self.with_mappings(profile))
         })
     }
@@ -386,13 +386,8 @@ impl ProfileSelection {
         self.chosen.as_ref().map(|(profile, _)| &*profile.name)
     }
 
-    /// Returns the flags that give another command the same connection as `resolved`.
-    fn connection_flags(
-        &self,
-        resolved: &Profile,
-        named: Option<&str>,
-        variable: Option<&str>,
-    ) -> String {
+    /// Stores the flags that give a suggested command the same connection as `resolved`.
+    fn record_connection(&self, resolved: &Profile, named: Option<&str>, variable: Option<&str>) {
         // `--profile` sends the profile's credentials to any address, so it is only for a profile
         // that was used.
         let is_used = self.chosen.as_ref().is_some_and(|(chosen, _)| {
@@ -401,14 +396,15 @@ impl ProfileSelection {
                 && properties.all(|(key, value)| resolved.properties.get(key) == Some(value))
         });
 
-        let implied = if is_used && self.has_address() {
-            None
-        } else {
-            variable.or(addresses::from_properties(&resolved.properties))
-        };
-
+        let of_profile = addresses::from_properties(&resolved.properties);
+        let implied = variable
+            .or(of_profile)
+            .filter(|_| !(is_used && self.has_address()));
         let profile = self.chosen_name().filter(|_| is_used);
-        self.typed_flags.for_cluster(profile, named, implied)
+
+        let mut suggestions = self.suggestions.lock();
+        suggestions.cluster = self.typed_flags.for_cluster(profile, named, implied);
+        suggestions.address = self.typed_flags.address(named.or(implied).or(of_profile));
     }
 
     fn with_mappings(&self, mut profile: Profile) -> Profile {

@@ -234,7 +234,7 @@ async fn start(
                 return Err(Failure::new(message)
                     .with_code(ErrorCode::RequestTimedOut)
                     .advise(format!(
-                        "create it with kafka-topics --create --topic {topic}"
+                        "create it with 'kafka-topics --create --topic {topic}'"
                     ))
                     .into());
             }
