@@ -392,16 +392,17 @@ fn refreshes_do_not_repeat_denied_requests() {
         );
     }
     let log = serve.read("log");
-    for request in [
-        "for request = DescribeLogDirs",
-        "t0 for request = DescribeConfigs",
-        "t0 for request = Fetch",
+    // The console asks for its permissions before it fetches.
+    for (request, denials) in [
+        ("for request = DescribeLogDirs", 1),
+        ("t0 for request = DescribeConfigs", 1),
+        ("t0 for request = Fetch", 0),
     ] {
         assert_eq!(
             log.lines()
                 .filter(|line| line.contains("User:ann is Denied") && line.contains(request))
                 .count(),
-            1,
+            denials,
             "{request}: {log}"
         );
     }

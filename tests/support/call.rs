@@ -53,6 +53,16 @@ impl Call {
         self
     }
 
+    /// Like [`Call::input`], but through a pipe, which the program cannot validate in advance.
+    pub fn piped_input(mut self, input: &[u8]) -> Call {
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        let input = input.to_vec();
+        std::thread::spawn(move || std::io::Write::write_all(&mut writer, &input));
+
+        self.command.stdin(reader);
+        self
+    }
+
     /// Builds the command with default signal handling, in case the test process ignores signals.
     pub fn with_default_signals(&self) -> Command {
         let (wanted, mut command) = (self.command.as_std(), Command::new("env"));

@@ -133,7 +133,7 @@ async fn a_huge_line_is_skipped_and_never_quoted_whole() {
                 "kafka-console-producer --command-property max.request.size=20000 --topic {rest}"
             ),
         )
-        .input(text.as_bytes())
+        .piped_input(text.as_bytes())
     };
     let reason = "line 2 was not delivered: the record is larger than max.request.size";
     assert_fails(send("lines", format!("a\n{huge}\nb\n")), reason).await;

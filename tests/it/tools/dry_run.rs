@@ -333,6 +333,7 @@ const MUTATING_COMMANDS: &[&str] = &[
     "kafka-topics --delete --topic t",
     "kafka-transactions abort --topic t --partition 0 --start-offset 1",
     "kafka-transactions force-terminate --transactional-id x",
+    "ottla produce t --generate pageviews --count 3",
     "ottla topics create new",
     "ottla topics alter t -p 2",
     "ottla topics delete t",

@@ -282,12 +282,10 @@ async fn offsets_are_printed_in_input_order() {
 
     // The record that is too large has no line.
     let input = format!("2,v\n2,{}\n2,v\n", "x".repeat(500));
-    let output = send(
-        "--output json --timestamp 5 -X max.request.size=300",
-        &input,
-    )
-    .output()
-    .await;
+    let output = send("--output json --timestamp 5 -X max.request.size=300", "")
+        .piped_input(input.as_bytes())
+        .output()
+        .await;
     let objects: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout)
         .into_iter()
         .map(|object| object.expect("JSON"))

@@ -5,14 +5,14 @@ use std::path::Path;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
-use super::{produce, run_ok};
+use super::{assert_fails, produce, run_ok};
 
 const RESET: &str = "ottla groups reset g -t t --execute --to-offset";
 
 /// Two clusters that both have the group `g`, and a profile for each. `prod` is the current one.
 struct Clusters {
     home: tempfile::TempDir,
-    _prod: Broker,
+    prod: Broker,
     staging: Broker,
 }
 
@@ -32,7 +32,7 @@ impl Clusters {
 
         Clusters {
             home,
-            _prod: prod,
+            prod,
             staging,
         }
     }
@@ -131,4 +131,63 @@ async fn advice_names_the_cluster_and_no_secret() {
         !said.contains("s3cret") && !said.contains("linger"),
         "{said}"
     );
+}
+
+/// Returns the first command in single quotes that starts with `start`.
+fn quoted<'a>(said: &'a str, start: &str) -> &'a str {
+    let rest = &said[said.find(&format!("'{start}")).expect(said) + 1..];
+    rest.split_once('\'').expect(said).0
+}
+
+#[tokio::test]
+async fn advice_to_add_partitions_changes_only_the_cluster_that_lacks_them() {
+    let clusters = Clusters::start().await;
+    let partitions = async |profile: &str| {
+        let line = format!("kafka-get-offsets --topic t --profile {profile}");
+        run_ok(clusters.call(&line)).await.lines().count()
+    };
+
+    let produce = clusters.call("ottla produce t -p 1").input(b"x\n");
+    let said = stderr(produce.variable("KAFKA_PROFILE", "staging")).await;
+    clusters.paste(quoted(&said, "ottla topics alter")).await;
+    assert_eq!(
+        (partitions("staging").await, partitions("prod").await),
+        (2, 1)
+    );
+
+    // Only a file names the target of this copy.
+    let target = format!("bootstrap.servers={}", clusters.staging.address);
+    std::fs::write(clusters.home.path().join("target"), target).expect("written");
+    run_ok(clusters.call("ottla topics create wide -p 3")).await;
+
+    let said = stderr(clusters.call("ottla copy wide t --to-command-config target")).await;
+    clusters.paste(quoted(&said, "kafka-topics")).await;
+    assert_eq!(
+        (partitions("staging").await, partitions("prod").await),
+        (3, 1)
+    );
+}
+
+#[tokio::test]
+async fn a_dry_run_works_with_a_read_only_profile_and_shows_what_would_happen() {
+    let clusters = Clusters::start().await;
+    run_ok(clusters.call("ottla topics create table -p 6 -c cleanup.policy=compact")).await;
+    let address = clusters.prod.address;
+    run_ok(clusters.call(&format!(
+        "ottla profile create safe --read-only -b {address}"
+    )))
+    .await;
+
+    let produce = |flags: &str| {
+        let line = format!("ottla produce table {flags}");
+        clusters.call(&line).input(b"1.5\n")
+    };
+    let typed = "-k 7 --key-serializer long --value-serializer double --partitioner crc32";
+    let preview = run_ok(produce(&format!("{typed} --dry-run --profile safe"))).await;
+    let stored = run_ok(produce(&format!("{typed} --print-offsets"))).await;
+
+    let partition = stored.split(':').nth(1).expect("a partition");
+    assert_eq!(preview, format!("Partition:{partition}\t7\t1.5\n"));
+    assert_fails(produce("--dry-run"), "line 1 has no key").await;
+    assert_fails(produce("-k a --profile safe"), "is read-only").await;
 }

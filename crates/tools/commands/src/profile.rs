@@ -113,7 +113,7 @@ pub(super) fn command() -> Command {
         .args([
             value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to"),
             file("command-config", "Client properties file, read on every use"),
-            value("command-property", "NAME=VALUE", "Set a client property (repeatable)"),
+            value("command-property", "NAME=VALUE", "Set a client property (also -X; repeatable)"),
             value("password-command", "COMMAND", "Command that prints the SASL password"),
             value("token-command", "COMMAND", "Command that prints an OAUTHBEARER token"),
             value("connect-url", "URL", "Kafka Connect URL. HTTPS uses the brokers' CA and password"),

@@ -44,8 +44,12 @@ pub(super) fn command() -> Command {
         )
         .args(connection_args())
         .args([
-            value("command-property", "NAME=VALUE", "Set a consumer property")
-                .long_help("Set a consumer property. Overrides --command-config. Can be repeated"),
+            value(
+                "command-property",
+                "NAME=VALUE",
+                "Set a consumer property (also -X)",
+            )
+            .long_help("Set a consumer property. Overrides --command-config. Can be repeated"),
             value(
                 "consumer-property",
                 "NAME=VALUE",

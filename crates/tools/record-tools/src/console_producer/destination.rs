@@ -48,6 +48,8 @@ pub(super) struct Destination<'a> {
     oldest: i64,
     /// The retention cutoff timestamp of each topic whose retention is known.
     kept_since: BTreeMap<String, i64>,
+    /// Whether each topic that a dry run has looked up is compacted.
+    compacted: BTreeMap<String, bool>,
     /// The topics auto-created by this run, to which partitions may be added.
     created: BTreeSet<String>,
     /// How many partitions the records need, if that is known in advance.
@@ -71,6 +73,7 @@ impl<'a> Destination<'a> {
             known: None,
             oldest: i64::MIN,
             kept_since: BTreeMap::new(),
+            compacted: BTreeMap::new(),
             created: BTreeSet::new(),
             needed: None,
             round_robin_counter: 0,
@@ -80,6 +83,21 @@ impl<'a> Destination<'a> {
     /// Sets the partition count that the upcoming records require.
     pub(super) fn expect_partitions(&mut self, needed: Option<i32>) {
         self.needed = needed;
+    }
+
+    /// Returns the partition count of the last record's topic, unless a dry run would create it.
+    pub(super) fn known_partition_count(&self) -> Option<usize> {
+        let (topic, count) = self.known.as_ref()?;
+        (!self.created.contains(topic)).then_some(*count as usize)
+    }
+
+    /// Returns whether the topic is known to be compacted, and so rejects records without a key.
+    pub(super) async fn requires_keys(&mut self, topic: &str) -> bool {
+        if !self.compacted.contains_key(topic) {
+            let is_compacted = topic_configs::is_compacted(&self.admin(), topic).await;
+            self.compacted.insert(topic.to_owned(), is_compacted);
+        }
+        self.compacted[topic]
     }
 
     /// Returns whether the record can skip the topic, partition and retention checks.
@@ -170,7 +188,9 @@ impl<'a> Destination<'a> {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
                 let advice = match self.similar_topic(topic).await {
                     Some(similar) => format!("did you mean '{similar}'? If not, add --create"),
-                    None => "add --create, or create it with 'ottla topics create'".to_owned(),
+                    None => {
+                        format!("add --create, or create it with 'ottla topics create {topic}'")
+                    }
                 };
                 Err(Failure::new(format!("topic '{topic}' does not exist"))
                     .with_code(ErrorCode::UnknownTopicOrPartition)
@@ -274,7 +294,7 @@ impl<'a> Destination<'a> {
                 Err(Failure::new(message)
                     .with_code(ErrorCode::RequestTimedOut)
                     .advise(format!(
-                        "create it with kafka-topics --create --topic {topic}"
+                        "create it with 'kafka-topics --create --topic {topic}'"
                     ))
                     .into())
             }
@@ -416,7 +436,7 @@ fn too_few_partitions(
         "topic '{topic}' has {count} partition{plural}, but {why} ({so_far})"
     ));
     let advice =
-        format!("add partitions with kafka-topics --alter --topic {topic} --partitions {needed}");
+        format!("add partitions with 'kafka-topics --alter --topic {topic} --partitions {needed}'");
     failure.advise(if pending.partition_source.is_some() {
         format!("{advice}, or let keys choose them with --repartition")
     } else {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
@@ -166,12 +166,34 @@ impl<'a> RecordEncoder<'a> {
             let lookup =
                 new.schema
                     .publish(registry, subject, new.publication, self.schemas.normalize);
-            if lookup.await.is_err_and(|error| error.is_not_found()) {
-                session.warn(format_args!(
-                    "would register the schema under subject {subject}, if it is compatible"
-                ));
-                *slot = None;
+            if !lookup.await.is_err_and(|error| error.is_not_found()) {
+                continue;
             }
+
+            // The registry cannot check a schema whose imports are not registered.
+            let normalize = self.schemas.normalize;
+            let checking = async {
+                let text = new
+                    .schema
+                    .publish_imports(registry, subject, new.publication, normalize)
+                    .await?;
+                registry
+                    .compatibility(subject, None, &text, normalize)
+                    .await
+            };
+            let condition = match checking.await {
+                Ok(result) if result.is_compatible => "",
+                Ok(result) => anyhow::bail!(
+                    "the schema is incompatible with subject {subject}: {}",
+                    excerpt(result.messages.join("; "))
+                ),
+                Err(_) => ", if it is compatible",
+            };
+
+            session.warn(format_args!(
+                "would register the schema under subject {subject}{condition}"
+            ));
+            *slot = None;
         }
         Ok(())
     }

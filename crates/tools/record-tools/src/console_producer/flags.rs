@@ -223,8 +223,12 @@ pub(super) fn command() -> Command {
         ])
         .next_help_heading("Connection")
         .args([
-            value("command-property", "NAME=VALUE", "Set a producer property")
-                .long_help("Set a producer property. Overrides --command-config. Can be repeated"),
+            value(
+                "command-property",
+                "NAME=VALUE",
+                "Set a producer property (also -X)",
+            )
+            .long_help("Set a producer property. Overrides --command-config. Can be repeated"),
             value(
                 "producer-property",
                 "NAME=VALUE",

@@ -173,9 +173,9 @@ impl KeySample {
             .iter()
             .find(|(.., hash)| self.misplaced(|key, count| Some(hash.partition(key, count))) == 0);
         let advice = match fitting {
-            Some((name, ..)) => format!(
-                "send the tombstones again with --partitioner {name}, which fits all of them"
-            ),
+            Some((name, ..)) => {
+                format!("send the tombstones with --partitioner {name}, which fits all of them")
+            }
             None => format!(
                 "no partitioner fits all of them, as when partitions were added or producers \
                  choose them in different ways: run 'ottla consume {topic} --all-partitions \

@@ -155,9 +155,10 @@ async fn produce(
     let progress = presentation.start_progress(session, input_bytes);
 
     let mut send_loop = SendLoop::new(&producer, args, config, presentation, encoder, progress);
-    send_loop.offsets = args
-        .prints_offsets
-        .then(|| OffsetPrinter::start(session.format()));
+    // Otherwise the loop waits for each record and prints its offset itself.
+    if args.prints_offsets && !(args.sync || args.is_dry_run || presentation.has_prompt()) {
+        send_loop.offsets = Some(OffsetPrinter::start(session));
+    }
     let mut ending = tokio::select! {
         ending = send_loop.send_all(session, generator) => ending,
         exit = signals.next() => Ok(Some(exit)),

@@ -27,7 +27,11 @@ pub(super) struct OffsetPrinter {
 }
 
 impl OffsetPrinter {
-    pub(super) fn start(format: Format) -> OffsetPrinter {
+    /// Takes the session's standard output.
+    pub(super) fn start(session: &mut Session) -> OffsetPrinter {
+        let format = session.format();
+        let mut out = std::mem::replace(&mut session.out, Box::new(io::sink()));
+
         let (queue, mut queued) = mpsc::channel::<(u64, Delivery)>(QUEUE_CAPACITY);
         let print_all = async move {
             let mut deliveries = Vec::new();
@@ -38,7 +42,8 @@ impl OffsetPrinter {
                         text += &describe(format, line, &stored);
                     }
                 }
-                io::stdout().write_all(text.as_bytes())?;
+                out.write_all(text.as_bytes())?;
+                out.flush()?;
             }
             Ok(())
         };

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::producer::ProducerRecord;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client::{ClientConfig, ClientKind, Profile};
 use ottla_schema::SchemaType;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
@@ -558,6 +559,18 @@ pub(super) fn producer_config(
     )?;
     for (name, value) in properties(options, "command-property", "producer-property") {
         builder = builder.property(name, value);
+    }
+
+    // A dry run sends nothing, so a read-only profile allows it and no profile asks first.
+    if options.has("dry-run") {
+        let choose = connect::profile(session)?;
+        builder = builder.profile_from(Arc::new(move |named, variable| {
+            let profile = choose(named, variable)?;
+            Ok(Profile {
+                guard: None,
+                ..profile
+            })
+        }));
     }
 
     if let Some((_, property, _)) = partitioner_flag::read(options) {

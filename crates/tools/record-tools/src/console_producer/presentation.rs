@@ -41,6 +41,10 @@ impl<'a> Presentation<'a> {
         }
     }
 
+    pub(super) fn has_prompt(self) -> bool {
+        self.is_interactive || self.has_plain_prompt
+    }
+
     /// Returns the progress line. Input from a terminal has none, and gets a hint instead if it is
     /// not read by lines.
     pub(super) fn start_progress(self, session: &mut Session, input_bytes: u64) -> Progress {

@@ -67,6 +67,18 @@ pub(super) async fn copy(
     Ok(names)
 }
 
+/// Returns false also if the configs cannot be read.
+pub(super) async fn is_compacted(admin: &Admin, topic: &str) -> bool {
+    let entries = describe(admin, topic).await.unwrap_or_default();
+    entries.iter().any(|entry| {
+        entry.name == "cleanup.policy"
+            && entry
+                .value
+                .as_ref()
+                .is_some_and(|it| it.contains("compact"))
+    })
+}
+
 /// Returns the retention time, if the topic deletes records by their producers' timestamps.
 pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
     let entries = describe(admin, topic).await?;

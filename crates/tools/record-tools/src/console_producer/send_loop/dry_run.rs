@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use ottla_cli::exit::Failure;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
@@ -12,14 +13,29 @@ use crate::record_json;
 
 impl SendLoop<'_> {
     /// Prints a record on one line. `input` is that record before it was encoded.
-    pub(super) fn print_record<'r>(
+    pub(super) async fn print_record<'r>(
         &mut self,
         session: &mut Session,
         input: ProducerRecord<'r>,
         mut record: ProducerRecord<'r>,
     ) -> anyhow::Result<()> {
         self.check_size(&record)?;
+        if record.key.is_none() && self.destination.requires_keys(record.topic).await {
+            let place = self.args.place(self.line);
+            let message = format!(
+                "{place} has no key, which compacted topic '{}' requires",
+                record.topic
+            );
+            return Err(Failure::new(message)
+                .advise("add -k, --key-field or --format")
+                .into());
+        }
         self.deliveries.accepted += 1;
+
+        record.partition = record.partition.or_else(|| {
+            let count = self.destination.known_partition_count()?;
+            self.preview_partitioner?.partition(record.key, count)
+        });
 
         // Lines get the time at which they are read, which says nothing about a later run.
         if matches!(self.args.input, Input::Lines(_)) {
@@ -30,10 +46,13 @@ impl SendLoop<'_> {
         if session.format() == Format::Json {
             record_json::write_unsent(&mut line, &record);
         } else {
-            // JSON is more readable than the bytes that a schema makes of it.
-            let [key_source, value_source] = self
-                .has_schema
-                .map(|has_schema| if has_schema { input } else { record });
+            // The input is more readable than the bytes that a schema or serializer makes of it.
+            let serializers = self.args.schemas.as_ref().map(|it| it.serializers);
+            let [key_source, value_source] = [0, 1].map(|part| {
+                let is_encoded =
+                    self.has_schema[part] || serializers.is_some_and(|it| it[part].is_some());
+                if is_encoded { input } else { record }
+            });
             record.key = key_source.key;
             record.value = value_source.value;
             write_plain(&mut line, &record, self.args.topic.is_none())?;

@@ -48,6 +48,8 @@ pub(super) struct SendLoop<'a> {
     presentation: Presentation<'a>,
     /// Whether typed lines without a key are sent round-robin. Off if the partitioner places them.
     is_round_robin: bool,
+    /// Places the records of a dry run, if the user has asked about partitions.
+    preview_partitioner: Option<KeyPartitioner>,
     /// `max.request.size`, which no record can exceed.
     max_request_size: usize,
     destination: Destination<'a>,
@@ -100,6 +102,8 @@ impl<'a> SendLoop<'a> {
             is_round_robin: presentation.is_interactive
                 && !config.is_set("partitioner.class")
                 && KeyPartitioner::of(config).partition(None, 1).is_none(),
+            preview_partitioner: (args.prints_offsets || config.is_set("partitioner"))
+                .then(|| KeyPartitioner::of(config)),
             max_request_size: config.size("max.request.size"),
             destination: Destination::new(
                 producer,
@@ -294,7 +298,7 @@ impl<'a> SendLoop<'a> {
             None => record,
         };
         if self.args.is_dry_run {
-            return self.print_record(session, input, record);
+            return Box::pin(self.print_record(session, input, record)).await;
         }
         if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
             record.partition = self.destination.round_robin(record.topic);
@@ -321,10 +325,10 @@ impl<'a> SendLoop<'a> {
         // The producer passes the tag, here the line number, to the failure listener.
         match self.producer.send_tagged(record, line).await {
             Ok(delivery) => match &self.offsets {
-                None => {}
-                Some(_) if self.presentation.is_interactive => {
+                None if self.args.prints_offsets => {
                     Box::pin(offset_printer::print_typed(session, line, delivery)).await;
                 }
+                None => {}
                 Some(offsets) => Box::pin(offsets.add(line, delivery)).await,
             },
             Err(error @ ClientError::Transaction(TransactionError::InvalidState(_))) => {
