@@ -888,6 +888,41 @@ fn deleted_records_are_out_of_range() {
 }
 
 #[test]
+fn delete_records_stores_the_log_starts_before_it_responds() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start_in(dir.path());
+    let mut connection = broker.connect();
+    connection.create_topic("t", 3);
+    let mut topic = DeleteRecordsTopic {
+        name: "t".to_owned(),
+        ..Default::default()
+    };
+    for partition_index in 0..3 {
+        connection.produce("t", partition_index, batch(&["a", "b", "c"]), 1);
+        topic.partitions.push(DeleteRecordsPartition {
+            partition_index,
+            offset: 2,
+            ..Default::default()
+        });
+    }
+
+    let request = DeleteRecordsRequest {
+        topics: vec![topic],
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    let results = connection.call(&request, 2).topics.remove(0).partitions;
+    broker.kill();
+    assert!(
+        results.iter().all(|it| it.low_watermark == 2),
+        "{results:?}"
+    );
+
+    let checkpoint = std::fs::read_to_string(dir.path().join("log-start-offset-checkpoint"));
+    assert_eq!(checkpoint.expect("read"), "0\n3\nt 0 2\nt 1 2\nt 2 2\n");
+}
+
+#[test]
 fn clients_cannot_delete_records_of_internal_topics() {
     let broker = Broker::start();
     let mut connection = broker.connect();

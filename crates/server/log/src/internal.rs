@@ -13,6 +13,7 @@ pub use crate::storage::dir_health::space::{has_room, reserved_bytes};
 pub use crate::storage::dir_health::stall::{is_any_stalled, stall_ended};
 use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
+pub use crate::storage::fs::sync_rule::block_for_sync;
 pub use crate::storage::hangs::{HangLimits, HangReport, HangWatchdog};
 pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_log::internal::block_for_sync;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use tokio::sync::oneshot;
@@ -366,9 +367,11 @@ impl FetchStates {
         let restarted = match (start, end) {
             (Ok(start), Ok(end)) => require_new_position(
                 Some(asked),
-                followed
-                    .partition
-                    .restart_as_follower(followed.leader_epoch, start, end),
+                block_for_sync(|| {
+                    followed
+                        .partition
+                        .restart_as_follower(followed.leader_epoch, start, end)
+                }),
             ),
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_log::internal::block_for_sync;
 use ottla_log::storage::fs;
 use ottla_security::internal::{CrlIssuers, crl_issuers, find_removed_crl};
 use ottla_security::settings::SettingError;
@@ -109,10 +110,12 @@ impl Authentication {
                 )
             }));
         }
-        fs::write_atomically(&path(config), lines.concat().as_bytes()).map_err(|error| {
-            SettingError(format!(
-                "cannot record which authorities have a revocation list: {error}"
-            ))
-        })
+        block_for_sync(|| fs::write_atomically(&path(config), lines.concat().as_bytes())).map_err(
+            |error| {
+                SettingError(format!(
+                    "cannot record which authorities have a revocation list: {error}"
+                ))
+            },
+        )
     }
 }

@@ -146,6 +146,8 @@ pub struct Checker<'a> {
     /// Checkpoint entries whose partition has no directory, which is normal for a deleted topic.
     pub without_log: Vec<(PathBuf, TopicPartition)>,
     topic_ids: BTreeMap<String, (Uuid, PathBuf)>,
+    /// The recovery points in the log directory that is being checked.
+    pub(super) recovery_points: BTreeMap<TopicPartition, i64>,
 }
 
 /// The state accumulated while scanning one log.
@@ -196,6 +198,7 @@ impl<'a> Checker<'a> {
             logs: Vec::new(),
             without_log: Vec::new(),
             topic_ids: BTreeMap::new(),
+            recovery_points: BTreeMap::new(),
         }
     }
 
@@ -237,6 +240,7 @@ impl<'a> Checker<'a> {
         let recovery_points = self.offsets(dir, checkpoint::RECOVERY_POINT_CHECKPOINT);
         let high_watermarks = self.offsets(dir, checkpoint::HIGH_WATERMARK_CHECKPOINT);
         let cleaned_to = self.offsets(dir, checkpoint::CLEANER_OFFSET_CHECKPOINT);
+        self.recovery_points.clone_from(&recovery_points);
         let before = self.logs.len();
         for path in paths.iter().filter(|path| fs::is_dir(path)) {
             if let Some(topic_partition) = TruncatedRecords::partition_of(path) {
@@ -495,6 +499,10 @@ impl<'a> Checker<'a> {
                 dir,
                 &walk,
                 metadata_snapshots.iter().copied().min().unwrap_or(start),
+                self.recovery_points
+                    .get(&topic_partition)
+                    .copied()
+                    .unwrap_or(0),
             );
         for (offset, path) in producer_snapshots {
             let problem = match fs::read(&path) {
@@ -750,7 +758,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns whether the leader epoch checkpoint disagrees with the batches after the log start.
-    fn check_epochs(&mut self, dir: &Path, walk: &LogScan, log_start_offset: i64) -> bool {
+    fn check_epochs(
+        &mut self,
+        dir: &Path,
+        walk: &LogScan,
+        log_start_offset: i64,
+        recovery_point: i64,
+    ) -> bool {
         let path = dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let repair = Repair::Lossless("it is rebuilt from the log");
         let entries = match checkpoint::read_epochs(&path) {
@@ -787,7 +801,11 @@ impl<'a> Checker<'a> {
             let live = walk
                 .epochs
                 .iter()
-                .filter(|run| run.last_offset >= log_start_offset && run.epoch != -1);
+                .filter(|run| run.last_offset >= log_start_offset && run.epoch != -1)
+                // The file gets a new epoch only after its first records, and recovery adds it.
+                .filter(|run| {
+                    run.start_offset < recovery_point || known(i64::MAX) >= Some(run.epoch)
+                });
             let ends = live.flat_map(|run| {
                 [
                     (run.start_offset.max(log_start_offset), run.epoch),

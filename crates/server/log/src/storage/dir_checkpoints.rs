@@ -12,7 +12,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Release};
 use std::sync::{MutexGuard, OnceLock};
 
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -40,15 +40,17 @@ type PartitionOffsets = BTreeMap<TopicPartition, i64>;
 pub(super) struct DirCheckpoints {
     dir: OnceLock<PathBuf>,
     files: Mutex<CheckpointFiles>,
-    /// A follower's log start offset changed and awaits the next periodic write.
+    /// A log start offset has changed since the last write.
     pub(super) starts_are_due: AtomicBool,
+    /// No log has small files that need a sync soon. False at first, to cover the loaded logs.
+    pub(super) are_small_files_synced: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct CheckpointFiles {
     /// The cached text of each file, sorted by partition. A map would take five times the memory.
     texts: BTreeMap<&'static str, String>,
-    /// Counts per-log updates, so that a periodic write can detect concurrent changes.
+    /// Counts updates, so that a periodic write can detect concurrent changes.
     changes: u64,
 }
 
@@ -145,6 +147,14 @@ impl DirCheckpoints {
         self.dir.get_or_init(|| dir.to_owned());
     }
 
+    pub(super) fn mark_starts_due(&self) {
+        self.starts_are_due.store(true, Release);
+    }
+
+    pub(super) fn mark_small_files_due(&self) {
+        self.are_small_files_synced.store(false, Release);
+    }
+
     fn lock_files_for_update(&self) -> Option<(&Path, MutexGuard<'_, CheckpointFiles>)> {
         let (dir, mut files) = (self.dir.get()?, self.files.lock());
         files.changes += 1;
@@ -164,6 +174,7 @@ impl DirCheckpoints {
             let text = text();
             let mut files = self.files.lock();
             if files.changes == changes {
+                files.changes += 1;
                 return files.write(dir, name, text);
             }
         }
@@ -218,15 +229,7 @@ impl DirCheckpoints {
         topic_partition: &TopicPartition,
         offset: i64,
     ) -> Result<(), StorageError> {
-        let Some((dir, mut files)) = self.lock_files_for_update() else {
-            return Ok(());
-        };
-        if files.entry(dir, name, topic_partition)?.is_some() {
-            return Ok(());
-        }
-        files.change(dir, name, |entries| {
-            entries.extend([(topic_partition.clone(), offset)])
-        })
+        self.set_unless(name, topic_partition, offset, |entry| entry.is_some())
     }
 
     /// Sets the partition's entry in one file.
@@ -236,10 +239,23 @@ impl DirCheckpoints {
         topic_partition: &TopicPartition,
         offset: i64,
     ) -> Result<(), StorageError> {
+        self.set_unless(name, topic_partition, offset, |entry| {
+            entry.unwrap_or(0) == offset
+        })
+    }
+
+    /// Sets the partition's entry in one file, unless `is_kept` accepts the present one.
+    pub(super) fn set_unless(
+        &self,
+        name: &'static str,
+        topic_partition: &TopicPartition,
+        offset: i64,
+        is_kept: impl FnOnce(Option<i64>) -> bool,
+    ) -> Result<(), StorageError> {
         let Some((dir, mut files)) = self.lock_files_for_update() else {
             return Ok(());
         };
-        if files.entry(dir, name, topic_partition)?.unwrap_or(0) == offset {
+        if is_kept(files.entry(dir, name, topic_partition)?) {
             return Ok(());
         }
         files.change(dir, name, |entries| {

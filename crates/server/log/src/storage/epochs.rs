@@ -1,30 +1,31 @@
 //! Which leader epoch wrote which offsets (KIP-101, KIP-320). Source: `LeaderEpochFileCache`.
 //!
 //! Invariant: epochs and start offsets both increase strictly from entry to entry.
-//! Invariant: a new epoch is durable before one of its records is acknowledged; the log ensures
-//! this ([`LeaderEpochs::pending_checkpoint`]).
+//! Invariant: an epoch is durable before the recovery point passes its first record. Until then,
+//! recovery reads it from the batches, so an append need not wait for the file.
+//! Invariant: no record is written while the file may give it a later epoch, because recovery only
+//! adds epochs ([`LeaderEpochs::has_entry_after`]).
 //!
 //! Truncated entries may reappear after a crash, so loading removes them again. An entry that
-//! starts at the log end is removed from the file only on the next append. Apache Kafka writes such
-//! an entry for every idle partition it leads, so eager removal would rewrite many files at
+//! starts at the log end is removed from the file only after the next append. Apache Kafka writes
+//! such an entry for every idle partition it leads, so eager removal would rewrite many files at
 //! startup.
 
 use std::path::{Path, PathBuf};
 
-use super::errors::{StorageError, ignore_disk_full};
+use super::errors::StorageError;
 use super::{checkpoint, fs};
 
 /// The content of `leader-epoch-checkpoint`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LeaderEpochs {
     path: PathBuf,
     /// `(epoch, start offset)`.
     entries: Vec<(i32, i64)>,
-    /// Whether there are entries that have not been written to the checkpoint file.
-    is_unwritten: bool,
-    /// The file has entries that begin where the log ended when it was loaded. They must be gone
-    /// before records are appended there, or the records would be attributed to those epochs.
-    has_stale_entries: bool,
+    /// Whether the checkpoint file must be rewritten. A new epoch without records does not count.
+    pub(super) is_unwritten: bool,
+    /// The last entry in the file.
+    stored: Option<(i32, i64)>,
 }
 
 impl LeaderEpochs {
@@ -34,7 +35,7 @@ impl LeaderEpochs {
             entries: Vec::new(),
             path: dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT),
             is_unwritten: false,
-            has_stale_entries: false,
+            stored: None,
         }
     }
 
@@ -43,6 +44,7 @@ impl LeaderEpochs {
         for (epoch, start_offset) in checkpoint::read_epochs(&epochs.path)? {
             epochs.insert(epoch, start_offset);
         }
+        epochs.stored = epochs.latest();
         Ok(epochs)
     }
 
@@ -51,7 +53,7 @@ impl LeaderEpochs {
             path: self.path.clone(),
             entries: Vec::new(),
             is_unwritten: false,
-            has_stale_entries: false,
+            stored: None,
         }
     }
 
@@ -86,22 +88,20 @@ impl LeaderEpochs {
     /// Replaces the entries in memory. The file is rewritten only if `entries` is not empty.
     pub(super) fn replace(&mut self, entries: &[(i32, i64)]) {
         self.entries.clear();
-        self.is_unwritten = false;
-        entries
-            .iter()
-            .for_each(|&(epoch, start_offset)| self.assign(epoch, start_offset));
+        self.is_unwritten = !entries.is_empty();
+        for &(epoch, start_offset) in entries {
+            self.insert(epoch, start_offset);
+        }
     }
 
     pub(super) fn entries(&self) -> &[(i32, i64)] {
         &self.entries
     }
 
-    /// Returns whether the entry was new.
-    fn insert(&mut self, epoch: i32, start_offset: i64) -> bool {
-        if let Some((latest, latest_start)) = self.latest()
-            && epoch == latest
-            && start_offset >= latest_start
-        {
+    /// Adds an entry in memory, unless `epoch` is the current one. Returns whether it was new.
+    pub(super) fn insert(&mut self, epoch: i32, start_offset: i64) -> bool {
+        let is_current = |(latest, start)| epoch == latest && start_offset >= start;
+        if epoch < 0 || start_offset < 0 || self.latest().is_some_and(is_current) {
             return false;
         }
         while let Some((last, last_start)) = self.latest()
@@ -113,10 +113,18 @@ impl LeaderEpochs {
         true
     }
 
-    /// Records that `epoch` starts at `start_offset`, unless it is already the current epoch.
-    pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) {
-        self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset)
-            || self.has_stale_entries;
+    /// Records the epoch of a batch at `start_offset`. Returns whether the file lacks that epoch.
+    pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
+        let is_new =
+            self.insert(epoch, start_offset) || self.stored.unzip().0 != self.latest().unzip().0;
+        self.is_unwritten |= is_new;
+        is_new
+    }
+
+    /// Returns whether the file has, or may be getting, an entry that recovery would wrongly apply
+    /// to a batch of `epoch` at `offset`.
+    pub(super) fn has_entry_after(&self, epoch: i32, offset: i64) -> bool {
+        self.stored.max(self.latest()) > Some((epoch, offset))
     }
 
     /// Like [`LeaderEpochs::assign`], but ignores non-increasing epochs. Used when scanning
@@ -127,19 +135,16 @@ impl LeaderEpochs {
         }
     }
 
-    /// Returns the checkpoint's path and new content if there are unwritten entries.
-    pub(super) fn pending_checkpoint(&self) -> Option<(PathBuf, Vec<u8>)> {
-        self.is_unwritten.then(|| {
-            (
-                self.path.clone(),
-                checkpoint::epochs_text(&self.entries).into_bytes(),
-            )
-        })
+    /// Returns the checkpoint's path and content.
+    pub(super) fn checkpoint(&self) -> (PathBuf, Vec<u8>) {
+        let text = checkpoint::epochs_text(&self.entries);
+        (self.path.clone(), text.into_bytes())
     }
 
-    /// Marks the content from [`LeaderEpochs::pending_checkpoint`] as written.
-    pub(super) fn written(&mut self) {
-        (self.is_unwritten, self.has_stale_entries) = (false, false);
+    /// Notes that the file holds the entries of `copy`, which was taken before the write.
+    pub(super) fn written(&mut self, copy: &LeaderEpochs) {
+        self.stored = copy.latest();
+        self.is_unwritten = self.entries != copy.entries;
     }
 
     /// Returns the epoch of an offset, or None if the offset lies before the first entry.
@@ -168,74 +173,53 @@ impl LeaderEpochs {
         ))
     }
 
-    /// Removes the epochs that begin at or after `end_offset`.
-    pub(super) fn truncate_from_end(&mut self, end_offset: i64) -> Result<(), StorageError> {
-        let has_changed = self.remove_epochs_from(end_offset);
-        self.is_unwritten |= has_changed;
-        if has_changed { self.write() } else { Ok(()) }
+    /// Removes the epochs that begin at or after `end_offset`. Returns whether the file has any.
+    pub(super) fn truncate_from_end(&mut self, end_offset: i64) -> bool {
+        self.remove_epochs_from(end_offset);
+        let is_stored = self.stored.is_some_and(|(_, start)| start >= end_offset);
+        self.is_unwritten |= is_stored;
+        is_stored
     }
 
     /// As [`LeaderEpochs::truncate_from_end`], for a log that is being loaded and ends at
     /// `log_end_offset`.
-    pub(super) fn truncate_on_load(&mut self, log_end_offset: i64) -> Result<(), StorageError> {
-        let has_lost_records = self
+    pub(super) fn truncate_on_load(&mut self, log_end_offset: i64) {
+        self.is_unwritten |= self
             .latest()
             .is_some_and(|(_, start)| start > log_end_offset);
-        self.has_stale_entries |= self.remove_epochs_from(log_end_offset);
-        self.is_unwritten |= has_lost_records;
-        if has_lost_records {
-            self.write_if_dirty()
-        } else {
-            Ok(())
-        }
+        self.remove_epochs_from(log_end_offset);
     }
 
-    /// Removes the epochs that start at or after `end_offset`. Returns true if any were removed.
-    fn remove_epochs_from(&mut self, end_offset: i64) -> bool {
-        let kept = self
-            .entries
-            .partition_point(|&(_, start)| start < end_offset);
-        let drops = kept < self.entries.len();
-        self.entries.truncate(kept);
-        drops
+    fn remove_epochs_from(&mut self, end_offset: i64) {
+        self.entries.retain(|&(_, start)| start < end_offset);
     }
 
     /// Removes the epochs that end before `start_offset`. The epoch that contains it then begins
     /// there.
-    pub(super) fn truncate_from_start(&mut self, start_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn truncate_from_start(&mut self, start_offset: i64) {
         let begun = self
             .entries
             .partition_point(|&(_, start)| start <= start_offset);
         if begun == 0 || (begun == 1 && self.entries[0].1 == start_offset) {
-            return Ok(());
+            return;
         }
         self.entries.drain(..begun - 1);
         self.entries[0].1 = start_offset;
         self.is_unwritten = true;
-        // Deleting records must work on a full disk, so tolerate that. Loading prunes again.
-        self.write_if_dirty()
     }
 
-    /// Writes the checkpoint if there are unwritten entries. Ignores disk-full errors.
+    pub(super) fn clear(&mut self) {
+        self.entries.clear();
+        self.is_unwritten = true;
+    }
+
+    /// Writes the checkpoint if it is outdated. Only for a log that is being loaded.
     pub(super) fn write_if_dirty(&mut self) -> Result<(), StorageError> {
         if self.is_unwritten {
-            ignore_disk_full(self.write())
-        } else {
-            Ok(())
+            let (path, content) = self.checkpoint();
+            fs::write_atomically(&path, &content)?;
+            self.written(&self.clone());
         }
-    }
-
-    pub(super) fn clear(&mut self) -> Result<(), StorageError> {
-        self.entries.clear();
-        self.write()
-    }
-
-    fn write(&mut self) -> Result<(), StorageError> {
-        fs::write_atomically(
-            &self.path,
-            checkpoint::epochs_text(&self.entries).as_bytes(),
-        )?;
-        self.written();
         Ok(())
     }
 }
@@ -273,10 +257,8 @@ mod tests {
         assert_eq!(epochs.entries(), [(2, 10), (5, 20)]);
         epochs.assign(3, 15);
         assert_eq!(epochs.entries(), [(2, 10), (3, 15)]);
-        let (path, content) = epochs.pending_checkpoint().expect("news");
-        fs::write_all_atomically(&[(path, content)], &[]).expect("written");
-        epochs.written();
-        assert_eq!(epochs.pending_checkpoint(), None);
+        epochs.write_if_dirty().expect("written");
+        assert!(!epochs.is_unwritten);
         assert_eq!(
             LeaderEpochs::load(dir.path()).expect("loaded").entries(),
             epochs.entries()
@@ -287,36 +269,35 @@ mod tests {
     fn entries_dropped_on_load_leave_the_file_at_the_next_append() {
         let (dir, mut epochs) = epochs(&[(0, 0), (2, 2)]);
         epochs.write_if_dirty().expect("written");
-        epochs.truncate_on_load(2).expect("noted");
+        epochs.truncate_on_load(2);
         assert_eq!(epochs.entries(), [(0, 0)]);
-        assert_eq!(epochs.pending_checkpoint(), None);
+        assert!(!epochs.is_unwritten);
         assert_eq!(
             LeaderEpochs::load(dir.path()).expect("loaded").entries(),
             [(0, 0), (2, 2)]
         );
         // The epoch is not new, but its record must not be attributed to epoch 2.
+        assert!(epochs.has_entry_after(0, 2) && !epochs.has_entry_after(3, 2));
         epochs.assign(0, 2);
-        let (path, content) = epochs.pending_checkpoint().expect("to be written");
-        fs::write_all_atomically(&[(path, content)], &[]).expect("written");
-        epochs.written();
+        epochs.write_if_dirty().expect("written");
         assert_eq!(
             LeaderEpochs::load(dir.path()).expect("loaded").entries(),
             [(0, 0)]
         );
         epochs.assign(0, 3);
-        assert_eq!(epochs.pending_checkpoint(), None);
+        assert!(!epochs.is_unwritten);
     }
 
     #[test]
     fn truncation_at_both_ends() {
         let (_dir, mut epochs) = epochs(&[(0, 0), (2, 10), (4, 20)]);
-        epochs.truncate_from_start(12).expect("truncated");
+        epochs.truncate_from_start(12);
         assert_eq!(epochs.entries(), [(2, 12), (4, 20)]);
         assert_eq!(epochs.epoch_of(11), None);
         assert_eq!(epochs.epoch_of(19), Some(2));
-        epochs.truncate_from_end(20).expect("truncated");
+        epochs.truncate_from_end(20);
         assert_eq!(epochs.entries(), [(2, 12)]);
-        epochs.truncate_from_end(12).expect("truncated");
+        epochs.truncate_from_end(12);
         assert_eq!(epochs.entries(), []);
     }
 }

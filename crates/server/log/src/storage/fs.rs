@@ -27,6 +27,7 @@ pub(super) mod descriptors;
 pub(crate) mod page_cache;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
+pub(crate) mod sync_rule;
 pub(super) mod uncached;
 
 use calls::Call;
@@ -53,6 +54,7 @@ fn to_sync_error<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError +
 }
 
 fn check_sync_fault(path: &Path) -> Result<(), StorageError> {
+    sync_rule::assert_may_sync();
     faults::check(path).map_err(|error| to_sync_error(path)(io::Error::other(error.reason)))
 }
 
@@ -105,19 +107,23 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<(), StorageError>
     rename(&tmp, path)
 }
 
+/// Writes the temporary file of an atomic write to `path`, without a sync, and returns its path.
+pub(super) fn write_temporary(path: &Path, content: &[u8]) -> Result<PathBuf, StorageError> {
+    let tmp = with_suffix(path, ".tmp");
+    write(&tmp, content).inspect_err(|_| drop(remove_file(&tmp)))?;
+    Ok(tmp)
+}
+
 /// Like [`write_atomically`] for several files, which are synced in parallel. `written` lists
 /// additional files that only need a sync.
 pub fn write_all_atomically(
     files: &[(PathBuf, Vec<u8>)],
     written: &[PathBuf],
 ) -> Result<(), StorageError> {
-    let tmp: Vec<PathBuf> = files
+    let tmp = files
         .iter()
-        .map(|(path, _)| with_suffix(path, ".tmp"))
-        .collect();
-    for ((_, content), tmp) in files.iter().zip(&tmp) {
-        write(tmp, content).inspect_err(|_| drop(remove_file(tmp)))?;
-    }
+        .map(|(path, content)| write_temporary(path, content))
+        .collect::<Result<Vec<_>, _>>()?;
     sync_together(&tmp.iter().chain(written).collect::<Vec<_>>())?;
     let mut dirs: Vec<&Path> = Vec::new();
     for path in files.iter().map(|(path, _)| path).chain(written) {

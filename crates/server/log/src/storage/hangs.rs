@@ -44,8 +44,6 @@ pub struct HangReport {
     pub has_overdue_call: bool,
     /// Whether latency-critical work is overdue as well as a file call.
     pub is_held_up: bool,
-    /// The number of latency-critical steps that are currently in a sync or a removal.
-    pub steps_in_bulk_calls: usize,
     /// The number of overdue steps, if a directory is stalled.
     pub blocked_threads: usize,
     /// A directory has just become unresponsive.
@@ -133,11 +131,6 @@ impl HangWatchdog {
             has_call: self.threads.iter().any(|seen| seen.call.number.is_some()),
             ..HangReport::default()
         };
-        sight.steps_in_bulk_calls = self
-            .threads
-            .iter()
-            .filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call())
-            .count();
         let (mut held_up_ms, mut slowest_ms) = (vec![0; self.dirs.len()], vec![0; self.dirs.len()]);
         for seen in self
             .threads

@@ -102,7 +102,20 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
     let found = fs::list(&options.dir)?;
     let (unsynced_snapshots, recovered, recovered_producers) =
         (RefCell::default(), RefCell::default(), RefCell::default());
-    let unsynced_tail = UnsyncedTail::from_files(&found);
+    let mut unsynced_tail = UnsyncedTail::from_files(&found);
+    // A killed process may not have synced the marker.
+    unsynced_tail.is_durable = options.had_clean_shutdown;
+
+    // A segment that was rolled at the recovery point may have lost its last index entry, and
+    // regained its padding. The marker passes it once that is synced.
+    let synced_end = options.recovery_point;
+    let is_roll_unsynced = !options.had_clean_shutdown
+        && unsynced_tail.covers(synced_end)
+        && segment_base_offsets(&found).contains(&synced_end);
+    let options = &LogOptions {
+        recovery_point: synced_end - i64::from(is_roll_unsynced),
+        ..options.clone()
+    };
     LogLoader {
         options,
         lost_below: Cell::new(0),
@@ -276,7 +289,8 @@ impl LogLoader<'_> {
                         .collect::<Vec<_>>(),
                 )?;
                 self.listing_is_stale.set(true);
-                epochs.clear()?;
+                epochs.clear();
+                epochs.write_if_dirty()?;
                 self.new_producer_state()?
                     .truncate_fully_and_start_at(self.options.log_start_offset)?;
             }
@@ -305,8 +319,8 @@ impl LogLoader<'_> {
         let first_base_offset = segments.keys().next().copied().unwrap_or(0);
         let log_start_offset = self.options.log_start_offset.max(first_base_offset);
         restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
-        epochs.truncate_on_load(log_end_offset)?;
-        epochs.truncate_from_start(self.options.log_start_offset)?;
+        epochs.truncate_on_load(log_end_offset);
+        epochs.truncate_from_start(self.options.log_start_offset);
         // A tiered log without a checkpoint entry starts at its first epoch. If the epochs are lost
         // too, use the lowest possible start. An empty log may legitimately have no epochs.
         let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
@@ -322,7 +336,7 @@ impl LogLoader<'_> {
         {
             ignore_disk_full(self.checkpoint_start(start))?;
         }
-        epochs.write_if_dirty()?;
+        ignore_disk_full(epochs.write_if_dirty())?;
         let mut producers = self.new_producer_state()?;
         let was_cut = producers
             .latest_snapshot_offset()
@@ -809,7 +823,7 @@ impl LogLoader<'_> {
 
     /// Returns whether the segment ends exactly at the recovery point, and so needs no recovery.
     fn is_synced(&self, segment: &Segment, epochs: &LeaderEpochs) -> Result<bool, StorageError> {
-        // Epochs are synced before their records, so an empty epoch cache means that it was lost.
+        // Epochs are synced before the recovery point moves, so an empty cache was lost.
         if segment.base_offset() >= self.options.recovery_point
             || epochs.latest().is_none()
             || !segment.indexes_are_sane()?

@@ -13,12 +13,12 @@
 //! ```
 //!
 //! Lock order (`replication/lib.rs` has the locks that come before these):
-//! 1. `writer`, which every change of the log holds.
-//! 2. `unsynced_tail`, then `txn_indexes`. Each guards one small file.
-//! 3. `segments` (the map), then `epochs`, then `offsets` (plain numbers), all held briefly. Reads
-//!    take only these three, so they run in parallel with an append. `topic_id_is_unsynced` comes
-//!    after `epochs`, and `tier` after `offsets`.
-//! 4. A segment's `failed_sync`, held during a sync or writeback. Then its `inner`, which guards
+//! 1. `files`, held to delete, replace or rename segments. Retention and compaction sync under it.
+//! 2. `writer`, which every change of the log holds. Only [`Log::lock_exclusively`] allows syncs.
+//! 3. `epoch_file`, then `unsynced_tail`, then `txn_indexes`. Each guards one small file.
+//! 4. `segments` (the map), then `epochs`, then `offsets` (plain numbers), all held briefly. Reads
+//!    take only these three, so they run in parallel with an append. `tier` comes after `offsets`.
+//! 5. A segment's `failed_sync`, held during a sync or writeback. Then its `inner`, which guards
 //!    its indexes.
 //!
 //! Invariant: log start offset <= last stable offset <= high watermark <= log end offset.
@@ -28,8 +28,8 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `swap`, `repair`, and for tiered topics `tier`, `upload`, `local_retention`
-//! and `continuation`.
+//! `flush_settings`, `small_files`, `swap`, `repair`, and for tiered topics `tier`, `upload`,
+//! `local_retention` and `continuation`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,6 +48,7 @@ use super::config::LogConfig;
 use super::dir_health::DirHealth;
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
+use super::fs::sync_rule::NoSync;
 use super::load_progress::LoadProgress;
 use super::loader::{self, Segments};
 use super::producer_state::ProducerState;
@@ -71,6 +72,7 @@ mod read;
 pub(crate) mod repair;
 mod retention;
 mod roll;
+mod small_files;
 mod swap;
 pub(crate) mod tier;
 mod truncation;
@@ -166,6 +168,8 @@ struct WriterState {
     deleted: Vec<DeletedFiles>,
 }
 
+type Writer<'a> = MutexGuard<'a, WriterState>;
+
 /// One partition's log, shared as `Arc<Log>`. Writes are serialized, and reads run concurrently.
 pub struct Log {
     topic_partition: TopicPartition,
@@ -174,12 +178,14 @@ pub struct Log {
     dir_health: Arc<DirHealth>,
     chores: Arc<Chores>,
     topic_id: OnceLock<Uuid>,
-    /// True while a power cut could still lose `partition.metadata`. Locked after `epochs`.
-    topic_id_is_unsynced: Mutex<bool>,
+    /// True while a power cut could still lose `partition.metadata`.
+    topic_id_is_unsynced: AtomicBool,
     records_count_when_flushed: bool,
     config: RwLock<Arc<LogConfig>>,
     closed: AtomicBool,
+    files: Mutex<()>,
     writer: Mutex<WriterState>,
+    epoch_file: Mutex<()>,
     segments: RwLock<Segments>,
     epochs: Mutex<LeaderEpochs>,
     offsets: Mutex<Offsets>,
@@ -278,6 +284,11 @@ impl Log {
             segment_base_offset: active_base_offset,
             position: active.size_bytes(),
         };
+        // A process that was killed before the log's first record may have left the id unsynced.
+        let is_id_unsynced = unstored_id.is_some()
+            || (stored_id.is_some()
+                && !options.had_clean_shutdown
+                && loaded.epochs.latest().is_none());
         let log = Log {
             topic_partition: options.topic_partition.clone(),
             dir: RwLock::new(options.dir.clone()),
@@ -285,7 +296,9 @@ impl Log {
             dir_health: options.dir_health.clone(),
             chores: options.chores.clone(),
             topic_id: topic_id.map_or_else(OnceLock::new, OnceLock::from),
-            topic_id_is_unsynced: Mutex::new(unstored_id.is_some()),
+            topic_id_is_unsynced: is_id_unsynced.into(),
+            files: Mutex::default(),
+            epoch_file: Mutex::default(),
             records_count_when_flushed: options.records_count_when_flushed,
             config: RwLock::new(options.config.clone()),
             closed: AtomicBool::new(false),
@@ -337,22 +350,32 @@ impl Log {
         Ok(log)
     }
 
-    fn writer(&self) -> MutexGuard<'_, WriterState> {
-        self.writer.lock()
+    fn writer(&self) -> NoSync<Writer<'_>> {
+        NoSync::new(self.writer.lock())
     }
 
     /// Locks the writer; fails if the log is closed or its directory is offline.
-    fn lock_writer_if_open(&self) -> Result<MutexGuard<'_, WriterState>, StorageError> {
+    fn lock_writer_if_open(&self) -> Result<NoSync<Writer<'_>>, StorageError> {
         let writer = self.writer();
-        if self.closed.load(Ordering::Acquire) {
+        self.check_open().map(|()| writer)
+    }
+
+    /// Locks the files and the writer for a change that must exclude appends until it is durable:
+    /// a truncation, a repair, a change of tiering or the close.
+    fn lock_exclusively(&self) -> Result<(MutexGuard<'_, ()>, Writer<'_>), StorageError> {
+        let guards = (self.files.lock(), self.writer.lock());
+        self.check_open().map(|()| guards)
+    }
+
+    fn check_open(&self) -> Result<(), StorageError> {
+        if !self.is_open() {
             return Err(StorageError::new(
                 self.dir(),
                 std::io::Error::other("the log is closed"),
             ));
         }
 
-        self.dir_health.check()?;
-        Ok(writer)
+        self.dir_health.check()
     }
 
     /// Returns `result`. An error takes the directory offline, unless it is only a miss of the page
@@ -431,10 +454,6 @@ impl Log {
         self.unsynced_tail.lock()
     }
 
-    fn topic_id_is_unsynced(&self) -> MutexGuard<'_, bool> {
-        self.topic_id_is_unsynced.lock()
-    }
-
     fn segments(&self) -> RwLockReadGuard<'_, Segments> {
         self.segments.read()
     }
@@ -486,7 +505,7 @@ impl Log {
     /// Sets the topic id of a log that lost it in a crash before the first append.
     pub(super) fn adopt_topic_id(&self, topic_id: Uuid) -> Result<(), StorageError> {
         let is_empty = self.log_end_offset() == 0;
-        let mut unsynced = self.topic_id_is_unsynced();
+        let _turn = self.epoch_file.lock();
 
         if self.topic_id().is_none() {
             let written = partition_metadata::write(&self.dir(), topic_id);
@@ -498,7 +517,7 @@ impl Log {
             }
 
             self.topic_id.get_or_init(|| topic_id);
-            *unsynced = true;
+            self.topic_id_is_unsynced.store(true, Ordering::Release);
         }
         Ok(())
     }
@@ -570,32 +589,33 @@ impl Log {
         self.epochs().end_offset_for(leader_epoch, log_end_offset)
     }
 
-    /// Records the start offset of a new leader's epoch. It is persisted with the first append.
+    /// Records the start offset of a new leader's epoch. It is persisted after the first append.
     pub fn assign_epoch_start_offset(
         &self,
         leader_epoch: i32,
         start_offset: i64,
     ) -> Result<(), StorageError> {
         let _writer = self.lock_writer_if_open()?;
-        self.epochs().assign(leader_epoch, start_offset);
+        self.epochs().insert(leader_epoch, start_offset);
         Ok(())
     }
 
     /// Closes the log for changes before the caller renames its directory to `dir`.
     pub(super) fn mark_closed(&self, dir: PathBuf) {
+        let _files = self.files.lock();
         self.close_with_dir(&mut self.writer(), dir);
     }
 
     /// Closes the log and renames its directory. Ongoing reads continue from the new path.
     pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
-        let mut writer = self.writer();
+        let (_files, mut writer) = (self.files.lock(), self.writer.lock());
         let old_dir = self.dir();
         self.close_with_dir(&mut writer, dir.to_owned());
         self.dir_health.note(fs::rename(&old_dir, dir))
     }
 
     fn close_with_dir(&self, writer: &mut WriterState, dir: PathBuf) {
-        let _tail = self.unsynced_tail();
+        let _small_files = (self.epoch_file.lock(), self.unsynced_tail());
         self.closed.store(true, Ordering::Release);
 
         // The old paths may soon belong to a new partition of the same name.

@@ -31,7 +31,7 @@ use super::chores::Chores;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
 use super::dir_names::{STRAY_DIR_SUFFIX, unique_dir_name};
-use super::errors::StorageError;
+use super::errors::{StorageError, ignore_disk_full};
 use super::fs::{self, LOCK_FILE};
 use super::letter_case;
 use super::load_progress::LoadProgress;
@@ -193,8 +193,6 @@ pub struct LogDirs {
     moves: moves::MoveState,
     /// The last listing of the quarantine, by log directory and path.
     quarantined: Mutex<BTreeMap<PathBuf, BTreeMap<PathBuf, quarantined::QuarantineEntry>>>,
-    /// Logs whose `partition.metadata` is not synced.
-    new_logs: Mutex<Vec<Arc<Log>>>,
     /// The preferred directory index for replicas that are not yet assigned to this broker.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     cleaners: SharedCleanerState,
@@ -293,7 +291,6 @@ impl LogDirs {
             futures: Mutex::default(),
             moves: moves::MoveState::default(),
             quarantined: Mutex::default(),
-            new_logs: Mutex::default(),
             preferred: Mutex::default(),
             cleaners: SharedCleanerState::default(),
             chores: Arc::default(),
@@ -533,6 +530,17 @@ impl LogDirs {
         (0..self.dirs.len()).for_each(|index| drop(self.checkpoint_dir_offsets(index)));
     }
 
+    /// Makes the log start offsets in the directory at `path` durable, unless its disk is full.
+    ///
+    /// Differs: Kafka waits for the periodic checkpoint, so deleted records reappear after a crash.
+    #[doc(hidden)]
+    pub fn checkpoint_log_starts(&self, path: &Path) -> Result<(), StorageError> {
+        let index = self.dirs.iter().position(|dir| dir.path == path);
+        ignore_disk_full(index.map_or(Ok(()), |index| {
+            self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, Log::start_to_checkpoint)
+        }))
+    }
+
     /// Writes `replication-offset-checkpoint` (`replica.high.watermark.checkpoint.interval.ms`, 5
     /// s).
     pub fn checkpoint_high_watermarks(&self) {
@@ -643,7 +651,9 @@ impl LogDirs {
     fn shutdown_dir(&self, index: usize, broker_epoch: i64) {
         let dir = &self.dirs[index];
         if dir.health.is_online() {
-            self.sync_new_partitions(index);
+            // This only saves time. Closing a log syncs what is left, and reports the error.
+            dir.health.checkpoints.mark_small_files_due();
+            let _ = self.sync_small_files(index);
             let logs = self.logs_in(index);
             let futures = self
                 .future_replicas()

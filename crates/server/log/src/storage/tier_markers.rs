@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::errors::{StorageError, ignore_disk_full};
-use super::fs;
+use super::fs::{self, sync_rule::block_for_sync};
 
 /// Marks a log that may lack uploaded records, until checked against remote storage or a leader.
 ///
@@ -27,7 +27,7 @@ pub(super) fn write_missing_tail_marker(
     let path = dir.join(MISSING_TAIL_FILE);
     // The removal is not synced, because a stale marker only causes one extra check.
     ignore_disk_full(if has_lost_end {
-        fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir))
+        fs::write(&path, &[]).and_then(|()| block_for_sync(|| fs::sync_dir(dir)))
     } else {
         fs::remove_file(&path)
     })

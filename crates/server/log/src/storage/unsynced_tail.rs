@@ -8,8 +8,8 @@
 //! The suffix makes Kafka and older releases delete the marker, so it never covers their segments.
 //!
 //! Invariant: each segment after the marked one begins where its predecessor ends.
-//! Invariant: the mark is durable before a segment that needs it is created. That takes one sync of
-//! the directory, at a log's first roll and at the first roll after a truncation below the mark.
+//! Invariant: the mark is durable before a segment that needs it is created. It is placed and
+//! synced in the background once the log has records, so a roll rarely waits for it.
 //! Invariant: the mark follows the recovery point, so damage to synced segments never costs the
 //! segments after them.
 
@@ -26,7 +26,7 @@ pub(super) struct UnsyncedTail {
     /// The offset in the marker's file name, or `None` if there is no marker.
     from: Option<i64>,
     /// Whether a marker at or below `from` would survive a power cut.
-    is_durable: bool,
+    pub(super) is_durable: bool,
 }
 
 fn marker_path(dir: &Path, offset: i64) -> PathBuf {
@@ -44,7 +44,6 @@ fn parse_marker_offset(path: &Path) -> Option<i64> {
 impl UnsyncedTail {
     /// Finds the marker among a log's files. Of several, the highest offset wins.
     pub(super) fn from_files(files: &[PathBuf]) -> UnsyncedTail {
-        // Assume that the marker is not durable, because a killed process may not have synced it.
         UnsyncedTail {
             from: files
                 .iter()
@@ -68,16 +67,22 @@ impl UnsyncedTail {
         self.from.is_some_and(|from| from < base_offset)
     }
 
-    /// Makes the mark durable for all segments after the one at `base_offset`.
+    /// Marks all segments after the one at `base_offset`, without a sync.
     pub(super) fn mark_segments_after(
         &mut self,
         dir: &Path,
         base_offset: i64,
     ) -> Result<(), StorageError> {
-        match self.from.filter(|from| *from <= base_offset) {
-            Some(_) if self.is_durable => Ok(()),
-            from => self.set(dir, from.unwrap_or(base_offset)),
+        if self.from.is_none_or(|from| from > base_offset) {
+            self.is_durable = false;
+            self.move_to(dir, base_offset)?;
         }
+        Ok(())
+    }
+
+    /// Returns the marker's offset if the directory must still be synced for it.
+    pub(super) fn unsynced(&self) -> Option<i64> {
+        self.from.filter(|_| !self.is_durable)
     }
 
     /// Moves the mark to `offset`, durably.

@@ -14,10 +14,12 @@ use std::time::Duration;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::disk_wait::DiskWait;
+use ottla_log::internal::run_unless_stalled;
 use ottla_replication::partition::Partition;
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::acls::AclOperation::Delete;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -42,7 +44,7 @@ pub(crate) async fn handle(
 ) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
-    let (mut pending, mut tiered) = (Vec::new(), Vec::new());
+    let (mut trimmed, mut pending, mut tiered) = (Vec::new(), Vec::new(), Vec::new());
     let mut concerns_backup = false;
     let disk_wait = DiskWait::new(request.timeout_ms);
     for topic in request.topics {
@@ -79,6 +81,7 @@ pub(crate) async fn handle(
                             partition_at: result.partitions.len(),
                             offset,
                         };
+                        trimmed.push(deletion.clone());
                         if log.is_tiered() {
                             tiered.push(deletion.clone());
                         } else {
@@ -96,6 +99,8 @@ pub(crate) async fn handle(
         }
         topics.push(result);
     }
+    let unsynced = checkpoint_log_starts(broker, trimmed).await;
+
     let timeout_ms = request.timeout_ms;
     let backup = async {
         if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_backup) {
@@ -122,7 +127,10 @@ pub(crate) async fn handle(
         backup,
         wait_for_replicas(&mut topics, pending, timeout_ms)
     );
-    for (deletion, error) in unconfirmed.into_iter().flatten() {
+    let unsynced = unsynced
+        .into_iter()
+        .map(|deletion| (deletion, ErrorCode::KafkaStorageError));
+    for (deletion, error) in unconfirmed.into_iter().flatten().chain(unsynced) {
         let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
         *result = to_partition_result(result.partition_index, Err(error));
     }
@@ -130,6 +138,30 @@ pub(crate) async fn handle(
         topics,
         ..Default::default()
     }
+}
+
+/// Writes one checkpoint for each log directory of `deletions`. Returns those that are not durable.
+async fn checkpoint_log_starts(
+    broker: &Broker,
+    mut deletions: Vec<PendingDeletion>,
+) -> Vec<PendingDeletion> {
+    for (path, disk) in broker.replicas.log_dirs().health_by_dir() {
+        let is_here = |deletion: &PendingDeletion| {
+            let own = deletion.partition.disk();
+            own.is_some_and(|own| Arc::ptr_eq(&own, &disk))
+        };
+        if !deletions.iter().any(is_here) {
+            continue;
+        }
+
+        let replicas = Arc::clone(&broker.replicas);
+        let write = spawn_blocking(move || replicas.log_dirs().checkpoint_log_starts(&path));
+        let is_hung = || !disk.is_online() || disk.unresponsive_ms() > 0;
+        if let Some(Ok(Ok(()))) = run_unless_stalled(is_hung, write).await {
+            deletions.retain(|deletion| !is_here(deletion));
+        }
+    }
+    deletions
 }
 
 /// Returns whether the topic is deletion-protected. Logs why, as the response has no message.

@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_data_plane::net::follower_connections::FollowerConnections;
-use ottla_log::internal::{HangLimits, HangReport, HangWatchdog, Workers};
+use ottla_log::internal::{HangLimits, HangWatchdog, Workers};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log_dirs::LogDirs;
 use tokio::sync::watch;
@@ -19,8 +19,6 @@ const IDLE_INTERVAL_MS: u64 = 500;
 const BUSY_INTERVAL_MS: u64 = 100;
 /// The alarm clears after this long without a trigger.
 const ALARM_CLEAR_MS: u64 = 2000;
-/// The alarm is raised after this many consecutive checks find every worker in an fsync.
-const FSYNC_CHECKS_BEFORE_ALARM: u32 = 3;
 /// The hang timeout multiplier for fsyncs and deletions, which can involve gigabytes.
 const BULK_TIMEOUT_FACTOR: u64 = 4;
 /// The hang timeout for ordinary I/O during shutdown. Supervisors commonly allow 30 seconds.
@@ -122,7 +120,7 @@ struct Watcher {
 
 impl Watcher {
     fn run(mut self, ended: &mpsc::Receiver<()>) {
-        let (mut interval_ms, mut alarm) = (IDLE_INTERVAL_MS, Alarm::default());
+        let (mut interval_ms, mut alarm_left_ms) = (IDLE_INTERVAL_MS, 0_u64);
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms))
             == Err(mpsc::RecvTimeoutError::Timeout)
@@ -141,13 +139,13 @@ impl Watcher {
             if let Some(workers) = self.workers {
                 workers.replace_blocked(sight.blocked_threads);
             }
-            let was_alarmed = alarm.is_on();
-            alarm.note(
-                sight,
-                interval_ms,
-                self.workers.map_or(usize::MAX, Workers::count),
-            );
-            match (self.workers, was_alarmed, alarm.is_on()) {
+            let was_alarmed = alarm_left_ms > 0;
+            alarm_left_ms = if sight.is_held_up || (was_alarmed && sight.has_overdue_call) {
+                ALARM_CLEAR_MS
+            } else {
+                alarm_left_ms.saturating_sub(interval_ms)
+            };
+            match (self.workers, was_alarmed, alarm_left_ms > 0) {
                 (Some(workers), false, true) => workers.alarm(),
                 (Some(workers), true, false) => workers.calm(),
                 _ => {}
@@ -164,67 +162,5 @@ impl Watcher {
                 IDLE_INTERVAL_MS
             };
         }
-    }
-}
-
-/// Detects when the runtime's worker threads are blocked on disk I/O.
-///
-/// The alarm is raised by one hung call, or by many short fsyncs (e.g. when hundreds of segments
-/// roll), which also delay heartbeats and fetches.
-#[derive(Default)]
-struct Alarm {
-    left_ms: u64,
-    syncing_checks: u32,
-}
-
-impl Alarm {
-    fn is_on(&self) -> bool {
-        self.left_ms > 0
-    }
-
-    fn note(&mut self, sight: HangReport, passed_ms: u64, workers: usize) {
-        let are_all_syncing = sight.steps_in_bulk_calls >= workers;
-        self.syncing_checks = if are_all_syncing {
-            self.syncing_checks.saturating_add(1)
-        } else {
-            0
-        };
-        let begins = sight.is_held_up || self.syncing_checks >= FSYNC_CHECKS_BEFORE_ALARM;
-        let goes_on = self.is_on() && (sight.has_overdue_call || are_all_syncing);
-        self.left_ms = if begins || goes_on {
-            ALARM_CLEAR_MS
-        } else {
-            self.left_ms.saturating_sub(passed_ms)
-        };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the alarm state after each check, given how many of two workers are in an fsync.
-    fn alarms<const N: usize>(syncing: [usize; N]) -> [bool; N] {
-        let mut alarm = Alarm::default();
-        syncing.map(|steps_in_bulk_calls| {
-            alarm.note(
-                HangReport {
-                    steps_in_bulk_calls,
-                    ..HangReport::default()
-                },
-                ALARM_CLEAR_MS / 2,
-                2,
-            );
-            alarm.is_on()
-        })
-    }
-
-    #[test]
-    fn short_syncs_raise_the_alarm_if_they_block_every_worker() {
-        assert_eq!(
-            alarms([2, 2, 2, 0, 2, 1, 1]),
-            [false, false, true, true, true, true, false]
-        );
-        assert_eq!(alarms([2, 2, 1, 2, 2, 0, 1, 1, 1]), [false; 9]);
     }
 }

@@ -361,7 +361,8 @@ impl<L: ReplicaLog> Partition<L> {
 
 impl Partition {
     /// For DeleteRecords: deletes the records before `offset`, where -1 stands for the high
-    /// watermark. Returns the offset that the low watermark must reach.
+    /// watermark. Returns the offset that the low watermark must reach. The new log start
+    /// offset is durable with the directory's next checkpoint, within a second.
     ///
     /// Fails for a topic whose only cleanup policy is compact. A topic with an empty
     /// `cleanup.policy` keeps every record, so this is the only way to free its space.
@@ -387,7 +388,7 @@ impl Partition {
             return Err(ErrorCode::OffsetOutOfRange);
         }
 
-        let deleted = log.delete_records_before(offset);
+        let deleted = log.advance_log_start_offset(offset);
         drop(state);
 
         let result = match deleted {

@@ -1,5 +1,7 @@
 //! Tiered storage operations on a partition: leader expiry and early rolls, follower rebuilds.
 
+use std::sync::Arc;
+
 use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::image::LeaderRecoveryState;
 use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
@@ -214,10 +216,14 @@ impl Partition {
         self.check_disk()?;
         let state = self.state();
         state.check_leader_epoch(leader_epoch)?;
-        let deleted = state
-            .leader_log(self.host.broker_id)?
-            .delete_records_before(offset);
+        let log = Arc::clone(state.leader_log(self.host.broker_id)?);
+        let deleted = log.advance_log_start_offset(offset);
         drop(state);
+        let deleted = deleted.and_then(|_| match log.sync_log_start_offset() {
+            // A move has closed the log, and has checkpointed its start.
+            Err(_) if log.is_online() => Ok(()),
+            synced => Ok(synced?),
+        });
         self.wake_all();
         match deleted {
             Ok(_) => Ok(()),

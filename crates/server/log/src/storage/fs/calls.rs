@@ -61,10 +61,6 @@ impl Thread {
         };
         (self.calls.current() == Some(call)).then_some((path, target.is_bulk))
     }
-
-    pub(in crate::storage) fn is_in_bulk_call(&self) -> bool {
-        self.calls.current().is_some() && self.target.lock().is_bulk
-    }
 }
 
 #[derive(Default)]
@@ -180,6 +176,10 @@ impl Drop for Call {
     fn drop(&mut self) {
         let _ = THREAD.try_with(|thread| thread.calls.end());
     }
+}
+
+pub(super) fn is_in_step() -> bool {
+    THREAD.try_with(|thread| thread.steps.current().is_some()) == Ok(true)
 }
 
 /// Runs latency-critical work. A disk that blocks it counts as stalled.

@@ -15,6 +15,7 @@ use super::flush_settings::requires_syncs;
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::{AppendError, StorageError};
+use crate::storage::fs::sync_rule::block_for_sync;
 use crate::storage::inflate::BatchInspection;
 use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
 use crate::storage::segment::{
@@ -277,9 +278,9 @@ impl Log {
 
             // If the leader's log starts inside a batch, the leader serves the whole batch, so an
             // empty log begins with it.
-            self.check_space_for_reset()?;
-            let emptied = self.start_at(&mut writer, base_offset);
-            self.note(emptied)?;
+            drop(writer);
+            block_for_sync(|| self.truncate_fully_and_start_at(base_offset))?;
+            writer = self.lock_writer_if_open()?;
         }
 
         self.append(
@@ -426,18 +427,7 @@ impl Log {
         updates: BTreeMap<i64, ProducerAppend>,
         completed_txns: &[CompletedTxn],
     ) -> Result<(), StorageError> {
-        {
-            let mut epochs = self.epochs();
-            for batch in batches {
-                epochs.assign(
-                    batch.header.partition_leader_epoch,
-                    batch.header.base_offset,
-                );
-            }
-        }
-        if !self.records_count_when_flushed {
-            self.sync_topic_id_and_epochs()?;
-        }
+        self.assign_epochs(batches)?;
 
         let mut segment = self.active();
         let roll = RollParams {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::{Log, WriterState};
 use crate::storage::checkpoint::{self, LOG_START_OFFSET_CHECKPOINT};
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::producer_state::snapshot_producers;
 use crate::storage::{dir_checkpoints, fs};
 
@@ -88,7 +88,7 @@ impl Log {
             )
         })?;
         self.check_not_negative(log_start_offset)?;
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
         self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(
             &mut writer,
@@ -116,7 +116,7 @@ impl Log {
                 snapshot,
             )
         };
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
         self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(&mut writer, start, local_start, &epochs, &snapshot))
     }
@@ -143,7 +143,7 @@ impl Log {
             start,
         )?;
         self.delete_files(writer, old.into_values().rev())?;
-        self.epochs().clear()?;
+        self.clear_epochs()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, start)?;
         writer.producers.store_snapshot(offset, snapshot)?;
@@ -152,7 +152,7 @@ impl Log {
         {
             let mut own = self.epochs();
             own.replace(epochs);
-            own.truncate_from_start(start)?;
+            own.truncate_from_start(start);
         }
         self.sync_topic_id_and_epochs()?;
         segment.create_files()?;
@@ -168,7 +168,7 @@ impl Log {
     /// history, which must extend to the first local epoch.
     #[doc(hidden)]
     pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
-        let (_writer, start) = (self.lock_writer_if_open()?, self.log_start_offset());
+        let (writer, start) = (self.lock_writer_if_open()?, self.log_start_offset());
         let mut epochs = self.epochs();
         // The log may have been emptied meanwhile.
         if epochs.earliest().is_none() {
@@ -177,10 +177,8 @@ impl Log {
         let mut older = epochs.without_entries();
         older.replace(earlier);
         epochs.prepend(older);
-        self.note(
-            epochs
-                .truncate_from_start(start)
-                .and_then(|()| epochs.write_if_dirty()),
-        )
+        epochs.truncate_from_start(start);
+        drop((epochs, writer));
+        self.note(ignore_disk_full(self.sync_topic_id_and_epochs()))
     }
 }

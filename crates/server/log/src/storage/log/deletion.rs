@@ -42,19 +42,20 @@ impl Log {
         segments: impl IntoIterator<Item = Arc<Segment>>,
     ) -> Result<(), StorageError> {
         for segment in segments {
-            self.mark_deleted(writer, &segment, || fs::sync_dir(&self.dir()))?;
+            let paths = self.mark_records_deleted(writer, &segment)?;
+            fs::sync_dir(&self.dir())?;
+            self.mark_indexes_deleted(writer, &segment, paths)?;
             self.delete_snapshot(writer, segment.base_offset())?;
         }
         Ok(())
     }
 
-    /// Renames the files of a segment, and calls `between` after the `.log` file.
-    pub(super) fn mark_deleted(
+    /// Renames the `.log` file of a segment. Returns the paths for [`Log::mark_indexes_deleted`].
+    pub(super) fn mark_records_deleted(
         &self,
         writer: &mut WriterState,
-        segment: &Arc<Segment>,
-        between: impl FnOnce() -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
+        segment: &Segment,
+    ) -> Result<Vec<PathBuf>, StorageError> {
         let (base_offset, mut paths) = (segment.base_offset(), Vec::new());
         // This segment's files overwrite those of an earlier deleted one at the same offset.
         for earlier in writer
@@ -75,11 +76,25 @@ impl Log {
             paths.extend(earlier.paths);
         }
         paths.extend(segment.mark_records_deleted()?);
-        between()?;
+        Ok(paths)
+    }
+
+    /// Renames the indexes of a segment, and schedules them and `paths` for unlinking.
+    pub(super) fn mark_indexes_deleted(
+        &self,
+        writer: &mut WriterState,
+        segment: &Arc<Segment>,
+        mut paths: Vec<PathBuf>,
+    ) -> Result<(), StorageError> {
         paths.extend(segment.mark_indexes_deleted()?);
         paths.shared_sort();
         paths.dedup();
-        self.schedule_unlink(writer, base_offset, Arc::downgrade(segment), paths);
+        self.schedule_unlink(
+            writer,
+            segment.base_offset(),
+            Arc::downgrade(segment),
+            paths,
+        );
         Ok(())
     }
 

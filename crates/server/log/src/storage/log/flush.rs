@@ -1,61 +1,17 @@
-//! Makes a log durable: syncs, the recovery point, `partition.metadata` and leader epochs, the
-//! clean close. Source: `UnifiedLog.flush`.
+//! Makes a log durable: syncs, the recovery point, the clean close. Source: `UnifiedLog.flush`.
 //!
-//! Invariant: the recovery point moves only over synced records.
+//! Invariant: the recovery point moves only over synced records whose leader epochs are synced.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Log, WriterState};
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
+use crate::storage::fs;
 use crate::storage::segment::Segment;
-use crate::storage::{fs, partition_metadata};
 
 impl Log {
-    /// Makes `partition.metadata` and the leader epochs durable if they have changed. Both must be
-    /// durable before a record is acknowledged: the id so that records are never attributed to
-    /// another topic, the epoch so that a follower finds where it diverged.
-    pub(super) fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
-        let mut epochs = self.epochs();
-        let mut id_is_unsynced = self.topic_id_is_unsynced();
-        let pending_checkpoint: Option<(PathBuf, Vec<u8>)> = epochs.pending_checkpoint();
-        // A process that was killed before the log's first epoch may have left the id unsynced.
-        let is_first = pending_checkpoint.is_some() && epochs.earliest() == epochs.latest();
-        let unsynced = (*id_is_unsynced || is_first).then(|| self.topic_id_path());
-        if pending_checkpoint.is_none() && unsynced.is_none() {
-            return Ok(());
-        }
-        fs::write_all_atomically(pending_checkpoint.as_slice(), unsynced.as_slice())?;
-        epochs.written();
-        *id_is_unsynced = false;
-        Ok(())
-    }
-
-    /// Returns whether `partition.metadata`, or an epoch with records, is not durable yet.
-    pub(super) fn has_unsynced_id_or_epochs(&self) -> bool {
-        let epochs = self.epochs();
-        let has_records = || {
-            epochs
-                .latest()
-                .is_some_and(|(_, start_offset)| start_offset < self.log_end_offset())
-        };
-        *self.topic_id_is_unsynced() || (epochs.pending_checkpoint().is_some() && has_records())
-    }
-
-    fn topic_id_path(&self) -> PathBuf {
-        self.dir().join(partition_metadata::PARTITION_METADATA)
-    }
-
-    /// Returns the path of `partition.metadata` if it has not been synced yet.
-    pub(in crate::storage) fn unsynced_topic_id(&self) -> Option<PathBuf> {
-        self.topic_id_is_unsynced().then(|| self.topic_id_path())
-    }
-
-    pub(in crate::storage) fn topic_id_is_synced(&self) {
-        *self.topic_id_is_unsynced() = false;
-    }
-
     /// Syncs everything up to the log end offset and moves the recovery point.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.dir_health.check()?;
@@ -108,11 +64,11 @@ impl Log {
         self.sync(i64::MAX, &snapshots)
     }
 
-    /// Syncs the topic id, the leader epochs and the records concurrently.
+    /// Commits wait for the metadata log, so its epochs and records are synced concurrently.
     pub(super) fn sync(&self, limit: i64, snapshots: &[PathBuf]) -> Result<(), StorageError> {
         snapshots.iter().try_for_each(|path| fs::sync_path(path))?;
         let has_new_names = !snapshots.is_empty();
-        if self.closed.load(Ordering::Acquire) || !self.has_unsynced_id_or_epochs() {
+        if !self.records_count_when_flushed || !self.has_unsynced_id_or_epochs() {
             return self.sync_segments(limit, has_new_names);
         }
         std::thread::scope(|scope| {
@@ -138,6 +94,7 @@ impl Log {
         let before = *self.offsets();
         let end = before.log_end.offset.min(limit);
         if end <= before.recovery_point {
+            ignore_disk_full(self.sync_topic_id_and_epochs())?;
             return if has_new_names {
                 fs::sync_dir(&self.dir())
             } else {
@@ -177,6 +134,11 @@ impl Log {
             // The log directory's own entry in its parent has not been synced yet.
             fs::sync_dir(parent)?;
         }
+        match self.sync_topic_id_and_epochs() {
+            // Recovery completes the epochs too.
+            Err(error) if error.is_full() => indexes_are_complete = false,
+            synced => synced?,
+        }
         let now_ms = self.clock.monotonic_ms();
         {
             let mut offsets = self.offsets();
@@ -199,10 +161,14 @@ impl Log {
         if has_new_names {
             self.list_txn_indexes()?;
         }
-        self.floor_segment(self.recovery_point())
-            .map_or(Ok(()), |segment| {
-                tail.advance(&self.dir(), segment.base_offset())
-            })
+        // A segment that was rolled during this flush still has unsynced changes.
+        self.floor_segment(
+            self.recovery_point()
+                .min(before.log_end.segment_base_offset),
+        )
+        .map_or(Ok(()), |segment| {
+            tail.advance(&self.dir(), segment.base_offset())
+        })
     }
 
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
@@ -235,14 +201,12 @@ impl Log {
     /// Closes the log without syncing. The caller must sync the whole file system and then call
     /// [`Log::mark_synced`].
     pub(in crate::storage) fn close_unsynced(&self) -> Result<(), StorageError> {
-        if self.has_unsynced_id_or_epochs() {
-            self.dir_health.note(self.sync_topic_id_and_epochs())?;
-        }
         self.close_files(false)
     }
 
     fn close_files(&self, sync: bool) -> Result<(), StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
+        self.note_unless_full(self.sync_topic_id_and_epochs())?;
         self.closed.store(true, Ordering::Release);
         let closed = writer.producers.take_snapshot(sync).and_then(|_| {
             let active = self.active();

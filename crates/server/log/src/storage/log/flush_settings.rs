@@ -19,7 +19,7 @@ use ottla_wire::internal::sync::Mutex;
 use super::{Log, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
-use crate::storage::fs;
+use crate::storage::fs::{self, sync_rule::block_for_sync};
 use crate::storage::partition_metadata::PARTITION_METADATA;
 use crate::storage::segment::Segment;
 
@@ -115,7 +115,7 @@ impl Log {
         match self.syncs.syncer() {
             Some(syncer) => self.request_sync(&*syncer, config),
             None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => {
-                self.flush_segments(writer)?
+                block_for_sync(|| self.flush_segments(writer))?
             }
             None => {}
         }

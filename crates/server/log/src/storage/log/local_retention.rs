@@ -6,29 +6,28 @@
 
 use std::sync::Arc;
 
+use super::Log;
 use super::tier::TierConfig;
-use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
 impl Log {
     /// Applies `local.retention.*`, and returns the number of deleted segments.
-    pub(super) fn delete_uploaded(
-        &self,
-        writer: &mut WriterState,
-        tier: &TierConfig,
-    ) -> Result<usize, StorageError> {
+    pub(super) fn delete_uploaded(&self, tier: &TierConfig) -> Result<usize, StorageError> {
         let segments = self.all_segments();
         let due = self.count_expired_segments(&segments, tier)?;
         let count = due.min(self.count_uploaded(&segments, self.confirmed_offset()));
-        self.delete_locally(writer, &segments, count)?;
+        self.delete_locally(&segments, count)?;
+
+        let mut writer = self.writer();
         if due == segments.len()
+            && Arc::ptr_eq(&self.active(), &segments[due - 1])
             && self.active().size_bytes() > 0
             && self.high_watermark() == self.log_end_offset()
         {
             // Roll, because only closed segments can be uploaded.
-            self.roll_at(writer, &self.config(), self.log_end_offset())?;
+            self.roll_at(&mut writer, &self.config(), self.log_end_offset())?;
         }
         Ok(count)
     }
@@ -66,14 +65,15 @@ impl Log {
     /// Deletes the local segments that end by `offset`. They must be uploaded.
     #[doc(hidden)]
     pub fn delete_local_before(&self, offset: i64) -> Result<(), StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
+        let _files = self.files.lock();
+        self.check_open()?;
         let segments = self.all_segments();
         let count = segments
             .iter()
             .skip(1)
             .take_while(|next| self.is_tiered() && next.base_offset() <= offset)
             .count();
-        self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
+        self.note_unless_full(self.delete_locally(&segments, count))
     }
 
     /// Counts the oldest segments due for local deletion. May include the first non-uploaded one.
@@ -131,24 +131,24 @@ impl Log {
     }
 
     /// Deletes the first `count` of all `segments`.
-    fn delete_locally(
-        &self,
-        writer: &mut WriterState,
-        segments: &[Arc<Segment>],
-        count: usize,
-    ) -> Result<(), StorageError> {
+    fn delete_locally(&self, segments: &[Arc<Segment>], count: usize) -> Result<(), StorageError> {
         if count == 0 {
             return Ok(());
         }
         // Sync each snapshot, because a crash could make any of these segments the first.
         for next in &segments[1..=count] {
-            self.snapshot_at(writer, next.base_offset())?;
-            fs::sync_path(&writer.producers.snapshot_path(next.base_offset()))?;
+            self.snapshot_at(&mut self.writer(), next.base_offset())?;
+            let path = self.writer().producers.snapshot_path(next.base_offset());
+            fs::sync_path(&path)?;
+        }
+        let local_start = segments[count].base_offset();
+        if self.recovery_point() < local_start {
+            // Recovery cannot read the epochs of deleted batches.
+            self.sync_topic_id_and_epochs()?;
         }
         fs::sync_dir(&self.dir())?;
-        let local_start = segments[count].base_offset();
         tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting local copies of uploaded segments");
         self.tier.set_deletes_damaged_segments(false);
-        self.remove_oldest(writer, segments[..count].to_vec())
+        self.remove_oldest(segments[..count].to_vec())
     }
 }

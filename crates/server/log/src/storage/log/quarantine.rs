@@ -50,7 +50,7 @@ impl Log {
     }
 
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
-        let _writer = self.lock_writer_if_open()?;
+        let _locks = self.lock_exclusively()?;
         let (first_offset, high_watermark) = (
             offset.max(self.local_log_start_offset()),
             self.high_watermark(),

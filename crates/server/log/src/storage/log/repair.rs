@@ -183,7 +183,7 @@ impl Log {
         let replayed = state.map_end_offset()..=base_offset;
         let mut aborted = loader::advance_producer_state(&mut state, &segments, 0, end, &[])?;
         aborted.retain(|txn| txn.last_offset >= base_offset);
-        let _writer = self.lock_writer_if_open()?;
+        let _locks = self.lock_exclusively()?;
         let is_listed = self
             .segments()
             .get(&base_offset)
@@ -253,11 +253,11 @@ impl Log {
         } else {
             let batches = self.fetch_replacement(damage, sources)?;
             self.quarantine_damage(damage)?;
-            let writer = self.lock_writer_if_open()?;
+            let locks = self.lock_exclusively()?;
             if !self.note_unless_full(segment.overwrite(damage, &batches))? {
                 return Err(log_changed_error());
             }
-            drop(writer);
+            drop(locks);
             self.note(segment.flush_records())?;
             vec![damage.clone()]
         };
@@ -308,7 +308,7 @@ impl Log {
             .iter()
             .try_for_each(|damage| self.quarantine_damage(damage))?;
 
-        let _writer = self.lock_writer_if_open()?;
+        let _locks = self.lock_exclusively()?;
         let is_listed = self
             .segments()
             .get(&segment.base_offset())

@@ -1,10 +1,12 @@
 //! Retention: which segments are deleted. Source: `UnifiedLog.deleteOldSegments`.
+//!
+//! Retention holds the `files` lock throughout, and the writer lock only between its syncs.
 
 use std::sync::Arc;
 
-use super::{Log, WriterState};
+use super::Log;
 use crate::storage::config::LogConfig;
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
@@ -12,12 +14,13 @@ impl Log {
     /// Applies retention: always by log start offset, and by time and size if the policy includes
     /// delete. Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> Result<usize, StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
-        let deleted = self.delete_past_retention(&mut writer);
+        let _files = self.files.lock();
+        self.check_open()?;
+        let deleted = self.delete_past_retention();
         self.note_unless_full(deleted)
     }
 
-    fn delete_past_retention(&self, writer: &mut WriterState) -> Result<usize, StorageError> {
+    fn delete_past_retention(&self) -> Result<usize, StorageError> {
         if self.is_frozen() {
             return Ok(0);
         }
@@ -25,9 +28,9 @@ impl Log {
         let log_start_offset = self.log_start_offset();
         let before_start =
             |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
-        let mut deleted = self.delete_while(writer, &config, "log start offset", before_start)?;
+        let mut deleted = self.delete_while(&config, "log start offset", before_start)?;
         if let Some(tier) = self.tier_config() {
-            deleted += self.delete_uploaded(writer, &tier)?;
+            deleted += self.delete_uploaded(&tier)?;
             // With uploads disabled, `retention.*` applies locally once all remote data has
             // expired.
             if !tier.copy_disable || log_start_offset < self.first_segment_base_offset() {
@@ -39,7 +42,7 @@ impl Log {
         }
         if let Ok(limit) = u64::try_from(config.retention_bytes) {
             let mut surplus = self.size_bytes().saturating_sub(limit);
-            deleted += self.delete_while(writer, &config, "retention.bytes", |segment, _| {
+            deleted += self.delete_while(&config, "retention.bytes", |segment, _| {
                 let size = segment.size_bytes();
                 let breached = surplus > 0 && surplus >= size;
                 if breached {
@@ -59,7 +62,7 @@ impl Log {
                         .verify_max_timestamp()
                         .and_then(|()| is_old(segment))?)
             };
-            deleted += self.delete_while(writer, &config, "retention.ms", expired)?;
+            deleted += self.delete_while(&config, "retention.ms", expired)?;
         }
         Ok(deleted)
     }
@@ -68,11 +71,12 @@ impl Log {
     /// `breached` also receives the next segment's base offset.
     fn delete_while(
         &self,
-        writer: &mut WriterState,
         config: &LogConfig,
         reason: &str,
         mut breached: impl FnMut(&Segment, Option<i64>) -> Result<bool, StorageError>,
     ) -> Result<usize, StorageError> {
+        // An append must not reach the active segment between its expiry and its roll.
+        let mut writer = self.writer();
         let high_watermark = self.high_watermark();
         let segments = self.all_segments();
         let mut deletable = Vec::new();
@@ -86,7 +90,7 @@ impl Log {
             deletable.push(segment.clone());
         }
         if deletable.len() == segments.len() {
-            match self.roll_at(writer, config, self.log_end_offset()) {
+            match self.roll_at(&mut writer, config, self.log_end_offset()) {
                 // No space to roll: keep the active segment, and delete the others to free space.
                 Err(error) if error.is_full() && deletable.len() > 1 => drop(deletable.pop()),
                 rolled => rolled?,
@@ -96,36 +100,42 @@ impl Log {
         let Some(last) = deletable.last() else {
             return Ok(0);
         };
-        // Sync, because the next segment's file name will be the only record of the log start.
-        fs::sync_dir(&self.dir())?;
         let new_start = self
             .higher_segment(last.base_offset())
             .map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
-        if self.increment_log_start_offset(writer, new_start)? {
+        if self.increment_log_start_offset(&mut writer, new_start)? {
             self.chores.mark_log_start_advanced(&self.topic_partition);
         }
+        drop(writer);
+
+        // Until the checkpoint follows, the epochs and the next segment's name record the start.
+        ignore_disk_full(self.sync_topic_id_and_epochs())?;
+        fs::sync_dir(&self.dir())?;
         if self.is_tiered() {
             // After a crash, an older checkpoint would imply that these records are in remote
             // storage.
             self.checkpoint_log_start()?;
         }
-        self.remove_oldest(writer, deletable).map(|()| count)
+        self.remove_oldest(deletable).map(|()| count)
     }
 
     /// Takes the first segments out of the log and deletes their files.
-    pub(super) fn remove_oldest(
-        &self,
-        writer: &mut WriterState,
-        deletable: Vec<Arc<Segment>>,
-    ) -> Result<(), StorageError> {
+    pub(super) fn remove_oldest(&self, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
         {
-            let mut map = self.segments_mut();
+            let (_writer, mut map) = (self.writer(), self.segments_mut());
             for segment in &deletable {
                 map.remove(&segment.base_offset());
             }
         }
+
+        let delete = |segment: &Arc<Segment>| {
+            let paths = self.mark_records_deleted(&mut self.writer(), segment)?;
+            fs::sync_dir(&self.dir())?;
+            self.mark_indexes_deleted(&mut self.writer(), segment, paths)?;
+            self.delete_snapshot(&mut self.writer(), segment.base_offset())
+        };
         // A full disk is fatal here too, because a leftover segment would create a hole.
-        self.note(self.delete_files(writer, deletable))
+        self.note(deletable.iter().try_for_each(delete))
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
+use crate::storage::fs::sync_rule::block_for_sync;
 use crate::storage::segment::Segment;
 
 impl Log {
@@ -53,20 +54,24 @@ impl Log {
         // Even an empty segment needs files, because its file name records the log start offset.
         active.create_files()?;
         active.on_become_inactive()?;
-        // Later flushes and recovery both skip segments below the recovery point.
-        let was_synced = self.recovery_point() >= log_end_offset;
-        if was_synced {
-            active.flush()?;
-        }
-        if active.read_next_offset()? == base_offset {
-            self.unsynced_tail()
-                .mark_segments_after(&dir, active.base_offset())?;
+
+        let is_contiguous = active.read_next_offset()? == base_offset;
+        if is_contiguous {
+            let mut tail = self.unsynced_tail();
+            tail.mark_segments_after(&dir, active.base_offset())?;
+            if let Some(from) = tail.unsynced() {
+                block_for_sync(|| tail.set(&dir, from))?;
+            }
         } else {
             // This gap (wider than a segment, or left by a truncation) would look like lost data to
             // recovery, so sync everything before it.
-            self.flush_segments(writer)?;
-            self.unsynced_tail().set(&dir, base_offset)?;
+            block_for_sync(|| {
+                active.flush()?;
+                self.flush_segments(writer)?;
+                self.unsynced_tail().set(&dir, base_offset)
+            })?;
         }
+
         // Recovery of the new segment begins with this snapshot.
         writer.producers.set_map_end_offset(base_offset);
         let opened = writer.producers.take_snapshot(false).and_then(|_| {
@@ -74,7 +79,8 @@ impl Log {
             opened.or_else(|error| Segment::remove_partial(&dir, base_offset).and(Err(error)))
         });
         self.segments_mut().insert(base_offset, Arc::new(opened?));
-        let is_synced = {
+
+        {
             let mut offsets = self.offsets();
             offsets.log_end = OffsetMetadata {
                 offset: log_end_offset,
@@ -84,17 +90,12 @@ impl Log {
             if offsets.high_watermark.offset >= log_end_offset {
                 offsets.high_watermark = offsets.log_end;
             }
-            offsets.recovery_point >= log_end_offset
-        };
+            if is_contiguous {
+                // The roll has changed the old segment's files, so the next flush must include it.
+                offsets.recovery_point = offsets.recovery_point.min(log_end_offset - 1);
+            }
+        }
         self.chores.mark_rolled(&self.topic_partition);
-        if !is_synced {
-            return Ok(());
-        }
-        // A flush that ended meanwhile may have missed the last changes of the segment.
-        if !was_synced {
-            active.flush()?;
-        }
-        // The flush after this roll is a no-op, so advance the unsynced-tail marker here.
-        self.unsynced_tail().advance(&dir, base_offset)
+        Ok(())
     }
 }

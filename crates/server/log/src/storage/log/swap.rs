@@ -7,6 +7,7 @@
 //!
 //! Invariant: once `.log.swap` is durable, loading finishes the replacement; before that, loading
 //! undoes it.
+//! Invariant: appends continue during the syncs, because they touch only the active segment.
 //! Invariant: the map of segments and the positions of high watermark and last stable offset change
 //! in one step, which `swaps` counts. A reader that saw only part of the change reads again.
 
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Log, OffsetMetadata, WriterState};
+use super::{Log, OffsetMetadata};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::loader::{CLEANED_SUFFIX, SWAP_SUFFIX, finish_swap, segment_files};
@@ -35,7 +36,8 @@ impl Log {
         new: &Segment,
         truncations: u64,
     ) -> Result<bool, StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
+        let _files = self.files.lock();
+        self.check_open()?;
         let is_untouched = {
             let segments = self.segments();
             let is_known = |segment: &Arc<Segment>| {
@@ -48,16 +50,11 @@ impl Log {
         if !is_untouched {
             return Ok(false);
         }
-        let replaced = self.replace(&mut writer, old, new);
+        let replaced = self.replace(old, new);
         self.note(replaced).map(|()| true)
     }
 
-    fn replace(
-        &self,
-        writer: &mut WriterState,
-        old: &[Arc<Segment>],
-        new: &Segment,
-    ) -> Result<(), StorageError> {
+    fn replace(&self, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
         // The active segment is never replaced, so there is a next one.
         let last_old = old.last().map_or(base_offset, |last| last.base_offset());
@@ -80,8 +77,11 @@ impl Log {
             fs::rename_unsynced(path, &swapped(path))?;
         }
         fs::sync_dir(&dir)?;
-        old.iter()
-            .try_for_each(|segment| self.mark_deleted(writer, segment, || Ok(())))?;
+        for segment in old {
+            let mut writer = self.writer();
+            let paths = self.mark_records_deleted(&mut writer, segment)?;
+            self.mark_indexes_deleted(&mut writer, segment, paths)?;
+        }
         finish_swap(&dir, &segment_files(&dir, base_offset, SWAP_SUFFIX))?;
         let segment = Arc::new(Segment::open(
             &dir,
@@ -116,7 +116,8 @@ impl Log {
                 ..known
             })
         };
-        // The writer lock is held, so neither offset changes here.
+        // The writer lock keeps both offsets from changing.
+        let mut writer = self.writer();
         let before = *self.offsets();
         let high_watermark = place_now(before.high_watermark)?;
         let first_unstable = before.first_unstable.map(place_now).transpose()?;
@@ -136,7 +137,7 @@ impl Log {
             .iter()
             .filter(|segment| segment.base_offset() != base_offset)
         {
-            self.delete_snapshot(writer, segment.base_offset())?;
+            self.delete_snapshot(&mut writer, segment.base_offset())?;
         }
         self.list_txn_indexes()
     }

@@ -12,13 +12,12 @@
 //! Invariant: the leader epochs reach back to the log start, unless their file was lost.
 //! Invariant: the highest remote offset is unknown after each truncation.
 
-use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, OnceLock};
 
 use ottla_wire::internal::sync::Mutex;
 
 use super::Log;
-use crate::storage::errors::StorageError;
+use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::tier_markers::{self, TierMarkers};
 
 /// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
@@ -165,7 +164,7 @@ impl Log {
         {
             return Ok(());
         }
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
         if config.is_some() {
             if !known.signs.was_tiered {
                 self.note(tier_markers::write_tiered_marker(&self.dir(), true))?;
@@ -182,7 +181,8 @@ impl Log {
             self.note(self.update_first_unstable(&writer))?;
         } else {
             let start = self.local_log_start_offset();
-            if self.note(self.increment_log_start_offset_durably(&mut writer, start))? {
+            if self.note(self.increment_log_start_offset(&mut writer, start))? {
+                self.note(self.checkpoint_log_start())?;
                 tracing::warn!(
                     "{} is no longer tiered, so it now starts at offset {start}",
                     self.topic_partition
@@ -190,16 +190,14 @@ impl Log {
                 self.chores.mark_log_start_advanced(&self.topic_partition);
             }
             // Older epochs would make the next load assume that remote records exist.
-            self.note(self.epochs().truncate_from_start(start))?;
+            self.epochs().truncate_from_start(start);
+            self.note(ignore_disk_full(self.sync_topic_id_and_epochs()))?;
             if known.signs.was_tiered {
                 self.note(tier_markers::write_tiered_marker(&self.dir(), false))?;
             }
             *self.tier.lock() = TierState::default();
         }
-        self.dir_health
-            .checkpoints
-            .starts_are_due
-            .store(true, Ordering::Release);
+        self.dir_health.checkpoints.mark_starts_due();
         Ok(())
     }
 

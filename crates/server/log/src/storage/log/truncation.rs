@@ -2,8 +2,6 @@
 //!
 //! Invariant: a truncation changes the offsets in memory, then the checkpoints, then the files.
 
-use std::sync::atomic::Ordering;
-
 use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, WriterState};
@@ -16,6 +14,14 @@ impl Log {
     /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails
     /// with OFFSET_OUT_OF_RANGE if `offset` lies above the high watermark.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, ReadError> {
+        let start = self.advance_log_start_offset(offset)?;
+        self.sync_log_start_offset()?;
+        Ok(start)
+    }
+
+    /// Like [`Log::delete_records_before`], but leaves the checkpoint to the caller.
+    #[doc(hidden)]
+    pub fn advance_log_start_offset(&self, offset: i64) -> Result<i64, ReadError> {
         let mut writer = self.lock_writer_if_open()?;
         let offsets = *self.offsets();
         if offset < 0 || offset > offsets.high_watermark.offset {
@@ -26,7 +32,7 @@ impl Log {
                 log_end_offset,
             });
         }
-        let moved = self.increment_log_start_offset_durably(&mut writer, offset);
+        let moved = self.increment_log_start_offset(&mut writer, offset);
         self.note_unless_full(moved)?;
         Ok(self.log_start_offset())
     }
@@ -37,37 +43,31 @@ impl Log {
         let mut writer = self.lock_writer_if_open()?;
         let offset = offset.min(self.high_watermark());
         let moved = self.increment_log_start_offset(&mut writer, offset);
-        if matches!(moved, Ok(true)) {
-            // Defer the checkpoint write, because retention can advance thousands of logs at once.
-            self.dir_health
-                .checkpoints
-                .starts_are_due
-                .store(true, Ordering::Release);
-        }
         self.note_unless_full(moved)
     }
 
-    /// Differs: Kafka waits for the periodic checkpoint, so deleted records reappear after a crash.
-    pub(super) fn increment_log_start_offset_durably(
-        &self,
-        writer: &mut WriterState,
-        offset: i64,
-    ) -> Result<bool, StorageError> {
-        if !self.increment_log_start_offset(writer, offset)? {
-            return Ok(false);
-        }
-        self.checkpoint_log_start().map(|()| true)
+    /// Makes the log start offset durable.
+    #[doc(hidden)]
+    pub fn sync_log_start_offset(&self) -> Result<(), StorageError> {
+        let _files = self.files.lock();
+        self.check_open()?;
+        self.note(self.checkpoint_log_start())
     }
 
-    /// On a full disk, this leaves the offset to the next periodic checkpoint.
+    /// Deleting records must work on a full disk, so this leaves the files to a later write there.
     pub(super) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
-        ignore_disk_full(self.dir_health.checkpoints.set(
+        ignore_disk_full(self.sync_topic_id_and_epochs())?;
+        let (checkpoints, start) = (&self.dir_health.checkpoints, self.log_start_offset());
+        // A concurrent DeleteRecords may have stored a higher offset.
+        ignore_disk_full(checkpoints.set_unless(
             LOG_START_OFFSET_CHECKPOINT,
             &self.topic_partition,
-            self.log_start_offset(),
+            start,
+            |entry| entry.unwrap_or(0) >= start,
         ))
     }
 
+    /// Changes only the memory. The directory's checkpoint follows within a second.
     pub(super) fn increment_log_start_offset(
         &self,
         writer: &mut WriterState,
@@ -79,7 +79,8 @@ impl Log {
         self.offsets().log_start_offset = offset;
         self.tier.forget_earlier_start();
         self.wake_tier();
-        self.epochs().truncate_from_start(offset)?;
+        self.epochs().truncate_from_start(offset);
+        self.dir_health.checkpoints.mark_starts_due();
         writer.producers.on_log_start_offset_incremented(offset);
         self.update_first_unstable(writer)?;
         Ok(true)
@@ -87,7 +88,7 @@ impl Log {
 
     /// Truncates the log to end at or before `offset`. Returns whether anything was removed.
     pub fn truncate_to(&self, offset: i64) -> Result<bool, StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
         self.check_not_negative(offset)?;
         if offset < self.local_log_start_offset() {
             self.check_space_for_reset()?;
@@ -200,12 +201,24 @@ impl Log {
     /// Tolerates a full disk if the next append writes the checkpoint first. Until then, loading
     /// removes the same epochs.
     fn truncate_epochs(&self, end_offset: i64) -> Result<(), StorageError> {
-        let written = self.epochs().truncate_from_end(end_offset);
+        // Wait for a write in progress, which may add such an epoch to the file.
+        let turn = self.epoch_file.lock();
+        if !self.epochs().truncate_from_end(end_offset) {
+            return Ok(());
+        }
+        drop(turn);
+
+        let written = self.sync_topic_id_and_epochs();
         if self.records_count_when_flushed {
             written
         } else {
             ignore_disk_full(written)
         }
+    }
+
+    pub(super) fn clear_epochs(&self) -> Result<(), StorageError> {
+        self.epochs().clear();
+        Log::sync_small_files(&[self])
     }
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
@@ -223,7 +236,7 @@ impl Log {
 
     /// Deletes all records and restarts the log at `offset`.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
-        let mut writer = self.lock_writer_if_open()?;
+        let (_files, mut writer) = self.lock_exclusively()?;
         self.check_not_negative(offset)?;
         self.check_space_for_reset()?;
         let emptied = self.start_at(&mut writer, offset);
@@ -244,7 +257,7 @@ impl Log {
             offset,
         )?;
         self.delete_files(writer, old.into_values().rev())?;
-        self.epochs().clear()?;
+        self.clear_epochs()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         if self.is_tiered() {
             // The old checkpoint entry would imply remote records before the new segment.
@@ -254,6 +267,7 @@ impl Log {
                 offset,
             )?;
         }
+        self.dir_health.checkpoints.mark_starts_due();
         segment.create_files()?;
         fs::sync_dir(&self.dir())
     }

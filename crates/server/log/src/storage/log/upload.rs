@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::{Log, WriterState};
 use crate::storage::errors::{StorageError, ignore_disk_full};
+use crate::storage::fs::sync_rule::block_for_sync;
 use crate::storage::producer_state::ProducerState;
 use crate::storage::segment::Segment;
 use crate::storage::txn_index::AbortedTxn;
@@ -180,7 +181,9 @@ impl Log {
                 .filter(|(_, first_offset)| (0..offset).contains(first_offset)),
         );
         // Uploading is needed to free space.
-        ignore_disk_full(writer.producers.store_snapshot(offset, &snapshot))?;
+        ignore_disk_full(block_for_sync(|| {
+            writer.producers.store_snapshot(offset, &snapshot)
+        }))?;
         Ok(snapshot)
     }
 

@@ -101,3 +101,31 @@ fn deleted_records_stay_deleted_after_a_kill() {
         7
     );
 }
+
+#[test]
+fn the_small_files_of_many_logs_are_synced_in_the_background() {
+    let node = Node::new(1);
+    let dirs = node.start();
+    let logs: Vec<_> = (0..40).map(|index| node.create(&dirs, index)).collect();
+    let epochs = |log: &Log| {
+        checkpoint::read_epochs(&log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT)).expect("read")
+    };
+    dirs.remove_deleted();
+    for log in &logs {
+        produce(log, &plain_batch(START_MS, &["a"]));
+        assert_eq!(epochs(log), []);
+    }
+
+    // A check of a running or killed broker accepts the missing epochs.
+    let mut findings = Vec::new();
+    crate::storage::check::Checker::new(&mut |finding| findings.push(finding), &|_| {})
+        .check_dir(node.dirs[0].path())
+        .expect("checked");
+    assert!(findings.is_empty(), "{findings:?}");
+
+    dirs.remove_deleted();
+    for log in &logs {
+        assert_eq!(epochs(log), [(0, 0)]);
+        assert!(!log.prepare_small_files(), "a roll would have to sync");
+    }
+}

@@ -20,7 +20,8 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
 use super::{
-    DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD,
+    DELETE_DIR_SUFFIX, Dir, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX,
+    SYNCFS_FILE_THRESHOLD,
 };
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::unique_dir_name;
@@ -28,6 +29,9 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::quarantine::start_retention;
+
+/// The logs whose small files are synced together. A flush or truncation of one waits for them all.
+const LOGS_PER_SYNC: usize = 32;
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
 struct CreationGuard<'a> {
@@ -102,7 +106,7 @@ impl LogDirs {
                 found => {
                     if found.is_none() {
                         hosted.log.adopt_topic_id(topic_id)?;
-                        self.new_logs.lock().push(hosted.log.clone());
+                        hosted.log.dir_health().checkpoints.mark_small_files_due();
                     }
                     // The log was loaded with a possibly stale config from before the restart.
                     hosted.log.update_config(config);
@@ -157,7 +161,7 @@ impl LogDirs {
                 },
             );
         }
-        self.new_logs.lock().push(log.clone());
+        dir.health.checkpoints.mark_small_files_due();
         Ok(log)
     }
 
@@ -241,8 +245,8 @@ impl LogDirs {
         Ok(path)
     }
 
-    /// Removes deleted segments and partitions after their delay, and syncs recent partition
-    /// creations and deletions. Called about once a second.
+    /// Removes deleted segments and partitions after their delay, and syncs recent changes of
+    /// partitions, log start offsets and leader epochs. Called about once a second.
     pub fn remove_deleted(&self) {
         let now_ms = self.options.clock.monotonic_ms();
         if self.chores.take_due_deletion(now_ms) {
@@ -264,48 +268,42 @@ impl LogDirs {
         }
         self.prune_truncated_record_dirs();
         for (index, dir) in self.dirs.iter().enumerate() {
-            self.sync_new_partitions(index);
-            if dir
-                .health
-                .checkpoints
-                .starts_are_due
-                .swap(false, Ordering::AcqRel)
-                || !dir.gone().is_empty()
-            {
-                // If the disk is full, the next call or the periodic checkpoint tries again.
-                let _ = self.checkpoint_dir(index);
+            let checkpoints = &dir.health.checkpoints;
+            // A failure takes the directory offline. If it is only full, the next call tries again.
+            if self.sync_small_files(index).is_err() {
+                checkpoints.mark_small_files_due();
+            }
+            let is_due =
+                checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty();
+            if is_due && self.checkpoint_dir(index).is_err() {
+                checkpoints.mark_starts_due();
             }
         }
     }
 
-    /// Syncs the topic ids of new partitions and the renames of deleted ones.
-    pub(super) fn sync_new_partitions(&self, index: usize) {
-        let dir = &self.dirs[index];
-        let new_logs: Vec<Arc<Log>> = self
-            .new_logs
-            .lock()
-            .extract_if(.., |log| log.dir().parent() == Some(&*dir.path))
-            .collect();
-        if !dir.health.is_online() {
-            return;
-        }
-        let (logs, mut paths): (Vec<_>, Vec<_>) = new_logs
-            .iter()
-            .filter_map(|log| log.unsynced_topic_id().map(|path| (log, path)))
-            .unzip();
+    /// Syncs the renames of deleted partitions, and the small files of the logs if any are due.
+    pub(super) fn sync_small_files(&self, index: usize) -> Result<(), StorageError> {
+        let dir @ Dir { path, health, .. } = &self.dirs[index];
+        health.check()?;
         if dir.renames_are_unsynced.swap(false, Ordering::AcqRel) {
-            paths.push(dir.path.clone());
+            health.note(fs::sync_dir(path))?;
         }
-        // A failure takes the directory offline.
-        let sync = || {
-            if paths.len() > SYNCFS_FILE_THRESHOLD {
-                fs::sync_file_system(&dir.path)
-            } else {
-                fs::sync_together(&paths)
-            }
-        };
-        if !paths.is_empty() && dir.health.note(sync()).is_ok() {
-            logs.iter().for_each(|log| log.topic_id_is_synced());
+        let are_synced = &health.checkpoints.are_small_files_synced;
+        // Waiting for a stalled disk would hold up the work of the other directories.
+        if health.may_block() || are_synced.swap(true, Ordering::AcqRel) {
+            return Ok(());
         }
+
+        let hosted = self.logs_in(index);
+        let logs = hosted.iter().map(|(_, log)| &**log);
+        let new: Vec<&Log> = logs.clone().filter(|log| log.has_unsynced_id()).collect();
+        if new.len() > SYNCFS_FILE_THRESHOLD {
+            health.note(fs::sync_file_system(path))?;
+            new.into_iter().for_each(Log::topic_id_is_synced);
+        }
+
+        let due: Vec<&Log> = logs.filter(|log| log.prepare_small_files()).collect();
+        due.chunks(LOGS_PER_SYNC)
+            .try_for_each(|logs| health.note_unless_full(Log::sync_small_files(logs)))
     }
 }

@@ -255,12 +255,9 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
     let dir = node.dirs[0].path().join("t-0");
     let found = || fs::list(&dir).expect("listed");
     assert_eq!(found(), [dir.join("partition.metadata")]);
-    assert_eq!(
-        log.unsynced_topic_id(),
-        Some(dir.join("partition.metadata"))
-    );
+    assert!(log.has_unsynced_id());
     dirs.remove_deleted();
-    assert_eq!(log.unsynced_topic_id(), None);
+    assert!(!log.has_unsynced_id());
     drop((dirs, log));
     let dirs = node.start();
     let log = dirs.log(&tp(0)).expect("loaded");
@@ -278,11 +275,12 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
         &dirs.log(&tp(0)).expect("loaded"),
         &plain_batch(START_MS, &["a"]),
     );
+    dirs.remove_deleted();
     let names: Vec<_> = found()
         .iter()
         .filter_map(|path| Some(path.extension()?.to_str()?.to_owned()))
         .collect();
-    assert_eq!(names, ["index", "log", "timeindex", "metadata"]);
+    assert_eq!(names, ["index", "log", "timeindex", "deleted", "metadata"]);
 }
 
 #[test]

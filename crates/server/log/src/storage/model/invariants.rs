@@ -579,6 +579,8 @@ pub(super) fn check_findings(model: &Model) -> Vec<Finding> {
         }
     };
     let mut checker = Checker::new(&mut report, &|_| {});
+    // The log is closed, so all of it is synced.
+    checker.recovery_points = [(TopicPartition::new("t", 0), i64::MAX)].into();
     checker
         .check_log(
             &model.dir(),

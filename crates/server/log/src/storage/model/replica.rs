@@ -344,8 +344,13 @@ impl Replica {
         let points = checkpoint::read_offsets(&log.dir().with_file_name(RECOVERY_POINT_CHECKPOINT))
             .expect("read");
         let point = points.get(&topic_partition()).copied().unwrap_or(0);
+        // A roll at the recovery point moves it back into the old segment, whose records stay.
+        let is_rolled = log
+            .all_segments()
+            .iter()
+            .any(|it| it.base_offset() == point);
         assert!(
-            point <= log.recovery_point(),
+            point <= log.recovery_point() + i64::from(is_rolled),
             "{}\nthe checkpointed recovery point is {point}: {log:?}",
             self.event_log.join("\n")
         );

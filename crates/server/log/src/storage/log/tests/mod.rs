@@ -2,6 +2,7 @@
 
 mod files;
 mod golden;
+mod late_syncs;
 mod transactions;
 
 use ottla_wire::common::clock::ManualClock;
@@ -1051,7 +1052,7 @@ fn an_io_error_takes_the_directory_offline_and_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn the_topic_id_and_the_epoch_are_durable_with_the_first_record_or_flush() {
+fn the_topic_id_is_durable_with_the_first_record_or_flush() {
     let id = Uuid::from_u128(77);
     for with_record in [true, false] {
         let fixture = Fixture::new(LogConfig::default());
@@ -1069,14 +1070,14 @@ fn the_topic_id_and_the_epoch_are_durable_with_the_first_record_or_flush() {
             ),
             false => log.flush().expect("flushed"),
         }
-        assert_eq!(log.unsynced_topic_id(), None);
+        assert!(!log.has_unsynced_id());
         let dir = log.dir();
         drop(log);
         let epochs =
             checkpoint::read_epochs(&dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT)).expect("read");
         assert_eq!(
             (partition_metadata::read(&dir).expect("read"), epochs),
-            (Some(id), vec![(3, 0)])
+            (Some(id), Vec::from_iter(with_record.then_some((3, 0))))
         );
     }
 }

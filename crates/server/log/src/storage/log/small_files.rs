@@ -1,0 +1,115 @@
+//! Syncs a log's small files: the leader epochs, `partition.metadata` and the sync marker.
+//!
+//! An append only marks them as due, and [`Log::sync_small_files`] syncs those of many logs
+//! together within a second.
+//!
+//! Invariant: the topic id is durable before the first record is written, so that records are never
+//! attributed to another topic of the same name.
+//!
+//! Differs: Kafka syncs the epochs within the first append of each leader epoch.
+
+use std::sync::atomic::Ordering;
+
+use super::Log;
+use crate::storage::errors::StorageError;
+use crate::storage::fs::{self, sync_rule::block_for_sync};
+use crate::storage::partition_metadata::PARTITION_METADATA;
+use crate::storage::segment::StampedBatch;
+
+impl Log {
+    /// Records the leader epochs of batches that are about to be written.
+    pub(super) fn assign_epochs(&self, batches: &[StampedBatch<'_>]) -> Result<(), StorageError> {
+        let mut epochs = self.epochs();
+        let (was_written, mut is_new, mut is_stale) = (!epochs.is_unwritten, false, false);
+        for StampedBatch { header, .. } in batches {
+            is_stale |= epochs.has_entry_after(header.partition_leader_epoch, header.base_offset);
+            is_new |= epochs.assign(header.partition_leader_epoch, header.base_offset);
+        }
+        let checkpoint = (is_new && was_written).then(|| epochs.checkpoint());
+        drop(epochs);
+
+        if self.records_count_when_flushed {
+            return Ok(());
+        }
+        if is_new {
+            self.dir_health.checkpoints.mark_small_files_due();
+        }
+        if is_stale || self.has_unsynced_id() {
+            return block_for_sync(|| self.sync_topic_id_and_epochs());
+        }
+
+        // Take the file's space now. A full disk should reject the epoch's first batch, rather than
+        // keep the recovery point from moving and the log from closing cleanly.
+        if let Some((path, content)) = checkpoint
+            && let Some(_turn) = self.epoch_file.try_lock()
+        {
+            fs::write_temporary(&path, &content)?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::storage) fn has_unsynced_id(&self) -> bool {
+        self.topic_id_is_unsynced.load(Ordering::Acquire)
+    }
+
+    pub(in crate::storage) fn topic_id_is_synced(&self) {
+        self.topic_id_is_unsynced.store(false, Ordering::Release);
+    }
+
+    pub(super) fn has_unsynced_id_or_epochs(&self) -> bool {
+        self.has_unsynced_id() || self.epochs().is_unwritten
+    }
+
+    /// Places the sync marker that the next roll needs. Returns whether any small file is unsynced.
+    pub(in crate::storage) fn prepare_small_files(&self) -> bool {
+        let Ok(_writer) = self.lock_writer_if_open() else {
+            return false;
+        };
+
+        let (active, mut tail) = (self.active(), self.unsynced_tail());
+        if active.size_bytes() > 0 {
+            // The roll tries again, and reports the error.
+            let _ = tail.mark_segments_after(&self.dir(), active.base_offset());
+        }
+        tail.unsynced().is_some() || self.has_unsynced_id_or_epochs()
+    }
+
+    /// Makes `partition.metadata` and the leader epochs durable if they have changed.
+    pub(super) fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
+        if self.has_unsynced_id_or_epochs() {
+            Log::sync_small_files(&[self])?;
+        }
+        Ok(())
+    }
+
+    /// Makes the small files of `logs` durable, with concurrent syncs. Appends and reads continue.
+    pub(in crate::storage) fn sync_small_files(logs: &[&Log]) -> Result<(), StorageError> {
+        let (mut pending, mut checkpoints, mut paths) = (Vec::new(), Vec::new(), Vec::new());
+        for log in logs {
+            let turn = log.epoch_file.lock();
+            // The directory of a closed log may belong to a new partition.
+            if !log.is_open() {
+                continue;
+            }
+
+            let epochs = Some(log.epochs().clone()).filter(|epochs| epochs.is_unwritten);
+            let marker = log.unsynced_tail().unsynced();
+            checkpoints.extend(epochs.iter().map(|epochs| epochs.checkpoint()));
+            paths.extend(marker.map(|_| log.dir()));
+            if log.has_unsynced_id() {
+                paths.push(log.dir().join(PARTITION_METADATA));
+            }
+            pending.push((log, epochs, marker, turn));
+        }
+
+        fs::write_all_atomically(&checkpoints, &paths)?;
+
+        for (log, epochs, marker, _turn) in pending {
+            epochs.inspect(|copy| log.epochs().written(copy));
+            log.topic_id_is_synced();
+            let mut tail = log.unsynced_tail();
+            tail.is_durable |= marker.is_some() && tail.unsynced() == marker;
+        }
+        Ok(())
+    }
+}
