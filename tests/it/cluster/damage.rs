@@ -194,9 +194,9 @@ fn await_two_in_sync(cluster: &Cluster) {
     });
 }
 
-/// Returns a cluster where node 2 leads `t-0` without its fourth segment. The other replica, 1, is
-/// down.
-async fn start_with_hole_in_leader() -> Cluster {
+/// Returns a cluster where node 2 leads `t-0` without the segment at `index`. The other replica,
+/// 1, is down.
+async fn start_with_hole_in_leader(index: usize) -> Cluster {
     let mut cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let plan = cluster.dir.path().join("plan.json");
@@ -233,7 +233,7 @@ async fn start_with_hole_in_leader() -> Cluster {
     await_two_in_sync(&cluster);
     assert_eq!(cluster.take(2).terminate(), Some(0));
     drop(cluster.take(1));
-    remove_segment(&cluster, 2, 3);
+    remove_segment(&cluster, 2, index);
     cluster.start_nodes(&[2]);
     let describe = format!("kafka-topics --bootstrap-server {servers} --describe --topic t");
     wait_until_async("node 2 leads", async || {
@@ -248,9 +248,21 @@ async fn start_with_hole_in_leader() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_copies_its_lost_first_segment_from_a_follower() {
+    let mut cluster = start_with_hole_in_leader(0).await;
+    cluster.start_nodes(&[1]);
+    wait_until_async("the hole is filled", async || {
+        consumed_bytes(&cluster).await == lines().len()
+    })
+    .await;
+    await_two_in_sync(&cluster);
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_leader_and_a_follower_fill_each_others_holes() {
-    let mut cluster = start_with_hole_in_leader().await;
+    let mut cluster = start_with_hole_in_leader(3).await;
     remove_segment(&cluster, 1, 1);
     cluster.start_nodes(&[1]);
     wait_until_async("the hole is filled", async || {
@@ -264,7 +276,7 @@ async fn a_leader_and_a_follower_fill_each_others_holes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_repair_fails() {
-    let mut cluster = start_with_hole_in_leader().await;
+    let mut cluster = start_with_hole_in_leader(3).await;
     let readable = consumed_bytes(&cluster).await;
     block_repairs(&cluster, 2);
     cluster.start_nodes(&[1]);

@@ -533,7 +533,13 @@ fn a_follower_with_a_kafka_log_backfills_after_the_disable_flag_is_removed() {
     stop(&mut tiered, 2);
     tiered.alter("t", DISABLE_TIERING);
     tiered.tool("kafka-configs --alter --topic t --delete-config remote.log.delete.on.disable");
-    std::fs::remove_file(tiered.data(2).join("t-0/tiered")).expect("removed");
+    // Kafka's logs have neither the tiering marker nor the sync marker.
+    for entry in std::fs::read_dir(tiered.data(2).join("t-0")).expect("listed") {
+        let path = entry.expect("an entry").path();
+        if path.ends_with("tiered") || path.extension().is_some_and(|it| it == "deleted") {
+            std::fs::remove_file(path).expect("removed");
+        }
+    }
     tiered.start_node(2);
     tiered.await_log(2, "now has all records from offset 0 on");
 }

@@ -272,16 +272,6 @@ impl<'a> Checker<'a> {
         }
         self.check_duplicates(before);
         let checked: Vec<CheckedLog> = self.logs[before..].to_vec();
-        let is_unknown = |tp: &&TopicPartition| {
-            !checked.iter().any(|log| log.topic_partition == **tp)
-                && !fs::is_dir(&dir.join(tp.to_string()))
-        };
-        for topic_partition in starts.keys().filter(is_unknown) {
-            self.without_log.push((
-                dir.join(checkpoint::LOG_START_OFFSET_CHECKPOINT),
-                topic_partition.clone(),
-            ));
-        }
         let committed = [
             (
                 checkpoint::RECOVERY_POINT_CHECKPOINT,

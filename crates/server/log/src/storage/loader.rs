@@ -127,7 +127,7 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
         recovered,
         recovered_producers,
     }
-    .load(is_start_known || options.log_start_offset > 0)
+    .load(is_start_known)
 }
 
 /// Rebuilds the epochs of records before the first epoch entry. Such records reappear, without
@@ -250,6 +250,9 @@ impl LogLoader<'_> {
                 .collect();
             self.recover_segment(&last, &before, &[], false, &mut epochs)?;
         }
+        if is_start_known {
+            ignore_disk_full(self.mark_lost_first_segments(&mut segments, &epochs))?;
+        }
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
             // The segment was recovered, or ends with a whole batch or with unreadable ones.
@@ -321,14 +324,17 @@ impl LogLoader<'_> {
         restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.truncate_on_load(log_end_offset);
         epochs.truncate_from_start(self.options.log_start_offset);
-        // A tiered log without a checkpoint entry starts at its first epoch. If the epochs are lost
-        // too, use the lowest possible start. An empty log may legitimately have no epochs.
+        // A tiered log starts at its checkpoint entry, or else at its first epoch. If the epochs
+        // are lost too, use the lowest possible start. An empty log may have no epochs.
         let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
-        let earlier_start = if is_start_known || has_lost_epochs {
-            Some(self.options.log_start_offset)
+        let entry = Some(self.options.log_start_offset)
+            .filter(|start| is_start_known || has_lost_epochs || *start > 0);
+        let earlier_start = if has_lost_epochs || self.has_file(TIERED_MARKER_FILE) {
+            entry.or(first_epoch_start)
         } else {
-            first_epoch_start
+            // The retention of an untiered log stores the epochs first, and the entry later.
+            first_epoch_start.or(entry)
         };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
         if let Some(start) =
@@ -377,6 +383,50 @@ impl LogLoader<'_> {
             unsynced_tail: self.unsynced_tail,
             txn_indexes,
         })
+    }
+
+    /// Puts an empty segment in the place of lost first segments. The log then keeps its start, so
+    /// followers delete nothing, and the gap is filled from another replica like any other hole.
+    ///
+    /// Differs: Kafka starts the log at the first segment that is left.
+    fn mark_lost_first_segments(
+        &self,
+        segments: &mut Segments,
+        epochs: &LeaderEpochs,
+    ) -> Result<(), StorageError> {
+        let Some((&first_base, first)) = segments.first_key_value() else {
+            return Ok(());
+        };
+
+        // A crash after retention can leave an old checkpoint entry. But retention trims the epochs
+        // first or, on a full disk, at least leaves `.deleted` files. Apache Kafka's logs have no
+        // sync marker, and nothing shows whether they are tiered.
+        let start = self.options.log_start_offset;
+        let is_deleted = |path: &PathBuf| file_name(path).ends_with(".log.deleted");
+        let is_lost = start < first_base
+            && epochs.epoch_of(first_base - 1).is_some()
+            && self.unsynced_tail.start() >= Some(first_base)
+            && !self.has_file(TIERED_MARKER_FILE)
+            && !self.found.iter().any(is_deleted);
+        if !is_lost {
+            return Ok(());
+        }
+
+        tracing::warn!(dir = %self.dir().display(), start, first_base, "the first segments are missing");
+        let empty = Segment::open(
+            self.dir(),
+            start,
+            &self.options.config,
+            self.now_ms,
+            true,
+            "",
+        )?;
+        empty.set_end_offset(first_base);
+        // Retention takes the age of an empty segment from its file.
+        let timestamp = first.largest_timestamp().unwrap_or(self.now_ms);
+        fs::set_modified_ms(empty.path(), timestamp)?;
+        segments.insert(start, Arc::new(empty));
+        Ok(())
     }
 
     /// Returns the log's marker flags, and sets the lost-end flag if synced records are missing.

@@ -536,9 +536,7 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn checkpoint_log_starts(&self, path: &Path) -> Result<(), StorageError> {
         let index = self.dirs.iter().position(|dir| dir.path == path);
-        ignore_disk_full(index.map_or(Ok(()), |index| {
-            self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, Log::start_to_checkpoint)
-        }))
+        ignore_disk_full(index.map_or(Ok(()), |index| self.checkpoint_dir_starts(index)))
     }
 
     /// Writes `replication-offset-checkpoint` (`replica.high.watermark.checkpoint.interval.ms`, 5
@@ -594,7 +592,14 @@ impl LogDirs {
         self.write_checkpoint(index, RECOVERY_POINT_CHECKPOINT, |log| {
             Some(log.recovery_point())
         })?;
-        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, Log::start_to_checkpoint)
+        self.checkpoint_dir_starts(index)
+    }
+
+    /// Differs: Kafka omits a log that starts at its first segment, so losing that goes unnoticed.
+    fn checkpoint_dir_starts(&self, index: usize) -> Result<(), StorageError> {
+        self.write_checkpoint(index, LOG_START_OFFSET_CHECKPOINT, |log| {
+            Some(log.earliest_start())
+        })
     }
 
     fn checkpoint_dir_high_watermarks(&self, index: usize) -> Result<(), StorageError> {

@@ -14,7 +14,7 @@ use super::{Log, WriterState};
 use crate::storage::checkpoint::{self, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::producer_state::snapshot_producers;
-use crate::storage::{dir_checkpoints, fs};
+use crate::storage::{dir_checkpoints, fs, tier_markers};
 
 /// The leader epochs and producer snapshot that were uploaded with a remote segment.
 #[derive(Clone, Debug)]
@@ -143,6 +143,8 @@ impl Log {
             start,
         )?;
         self.delete_files(writer, old.into_values().rev())?;
+        // Without the marker, a start would take the remote segments for lost ones.
+        tier_markers::write_tiered_marker(&dir, true)?;
         self.clear_epochs()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, start)?;

@@ -66,8 +66,11 @@ impl Log {
             return false;
         };
 
+        // A tiered log of Apache Kafka needs its tiering marker first, or its remote segments would
+        // look lost at the next start.
+        let is_unmarked = self.relies_on_store() && !self.was_tiered();
         let (active, mut tail) = (self.active(), self.unsynced_tail());
-        if active.size_bytes() > 0 {
+        if active.size_bytes() > 0 && !is_unmarked {
             // The roll tries again, and reports the error.
             let _ = tail.mark_segments_after(&self.dir(), active.base_offset());
         }

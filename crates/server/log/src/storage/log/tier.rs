@@ -269,12 +269,6 @@ impl Log {
         self.tier.lock().has_checked_gaps = true;
     }
 
-    /// Returns the log start offset to checkpoint, unless the first segment's name implies it.
-    pub(in crate::storage) fn start_to_checkpoint(&self) -> Option<i64> {
-        let first_base_offset = self.first_segment_base_offset();
-        Some(self.earliest_start()).filter(|start| *start != first_base_offset || self.is_tiered())
-    }
-
     #[doc(hidden)]
     pub fn history(&self) -> ReplicaHistory {
         let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());

@@ -2,7 +2,8 @@
 
 use super::tests::{Node, tp};
 use super::*;
-use crate::storage::log::tests::{START_MS, plain_batch, produce};
+use crate::storage::log::FetchIsolation;
+use crate::storage::log::tests::{START_MS, plain_batch, produce, records_from};
 
 /// Creates a node with partition 0 in all four checkpoints: log start offset 5, and 10 in the rest.
 fn node_with_checkpoints() -> (Node, LogDirs) {
@@ -127,5 +128,110 @@ fn the_small_files_of_many_logs_are_synced_in_the_background() {
     for log in &logs {
         assert_eq!(epochs(log), [(0, 0)]);
         assert!(!log.prepare_small_files(), "a roll would have to sync");
+    }
+}
+
+/// Creates partition 0 with segments at the offsets 0, 2, 4 and 6, and checkpoints it.
+fn node_with_segments() -> (Node, LogDirs, Arc<Log>) {
+    let node = Node::new(1);
+    let dirs = node.start();
+    let log = node.create(&dirs, 0);
+    for _ in 0..4 {
+        log.roll().expect("rolled");
+        produce(&log, &plain_batch(START_MS, &["a", "b"]));
+    }
+    dirs.checkpoint_offsets();
+    (node, dirs, log)
+}
+
+fn remove_files(log: &Log, is_chosen: impl Fn(&str) -> bool) {
+    for path in fs::list(&log.dir()).expect("listed") {
+        if is_chosen(&path.file_name().expect("a name").to_string_lossy()) {
+            fs::remove_file(&path).expect("removed");
+        }
+    }
+}
+
+fn remove_segment(log: &Log, base_offset: i64) {
+    remove_files(log, |name| name.starts_with(&format!("{base_offset:020}")));
+}
+
+/// Starts the node, and returns the log's start offset and the bounds of its gaps.
+fn start_and_gaps(node: &Node) -> (i64, Vec<(i64, i64)>) {
+    let log = node.start().log(&tp(0)).expect("loaded");
+    let gaps = log.unexplained_gaps().expect("read");
+    let bounds = gaps.iter().map(|gap| (gap.start, gap.end)).collect();
+    (log.log_start_offset(), bounds)
+}
+
+#[test]
+fn lost_first_segments_are_a_gap_and_do_not_move_the_log_start() {
+    for is_clean in [true, false] {
+        let (node, dirs, log) = node_with_segments();
+        if is_clean {
+            dirs.shutdown(1);
+        }
+        remove_segment(&log, 0);
+        remove_segment(&log, 2);
+        drop((dirs, log));
+
+        for _ in 0..2 {
+            assert_eq!(start_and_gaps(&node), (0, vec![(0, 4)]), "{is_clean}");
+        }
+
+        // Without a repair, readers skip the gap, and it expires with the segment after it.
+        let log = node.start().log(&tp(0)).expect("loaded");
+        assert!(!log.has_damage());
+        let records = records_from(&log, 0, 1000, FetchIsolation::LogEnd);
+        assert!(records.iter().map(|record| record.offset).eq(4..8));
+        log.update_high_watermark(8);
+        assert_eq!(log.delete_old_segments().expect("applied"), 0);
+        node.clock.advance(log.config().retention_ms + 10);
+        assert_eq!(log.delete_old_segments().expect("applied"), 3);
+    }
+}
+
+#[test]
+fn a_kill_just_after_retention_is_not_a_lost_segment() {
+    for is_full in [false, true] {
+        let (node, dirs, log) = node_with_segments();
+        log.maybe_increment_log_start_offset(4).expect("followed");
+        if is_full {
+            fs::faults::set_free_space(0);
+        }
+        let deleted = log.delete_old_segments();
+        fs::faults::clear();
+        assert_eq!(deleted.expect("applied"), 2);
+        if !is_full {
+            remove_files(&log, |name| name.ends_with(".log.deleted"));
+            remove_segment(&log, 0);
+            remove_segment(&log, 2);
+        }
+        drop((dirs, log));
+
+        assert_eq!(checkpointed_offsets(&node)[1], 0);
+        assert_eq!(start_and_gaps(&node), (4, vec![]), "{is_full}");
+    }
+}
+
+#[test]
+fn the_directories_of_other_programs_have_no_lost_first_segment() {
+    // Earlier releases write no entry. Kafka's tiered logs have one, but no sync marker.
+    for is_kafka in [false, true] {
+        let (node, dirs, log) = node_with_segments();
+        remove_segment(&log, 0);
+        if is_kafka {
+            remove_files(&log, |name| name.ends_with(".deleted"));
+        } else {
+            let checkpoint = node.dirs[0].path().join(LOG_START_OFFSET_CHECKPOINT);
+            fs::write(&checkpoint, b"0\n0\n").expect("written");
+        }
+        drop((dirs, log));
+
+        if is_kafka {
+            // This run stops before it knows the topic's config.
+            node.start().shutdown(1);
+        }
+        assert_eq!(start_and_gaps(&node), (2, vec![]), "{is_kafka}");
     }
 }
