@@ -238,7 +238,7 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         {
             world.stop(index, STOP_TIMEOUT_NS)?;
         }
-        world.start(index)?;
+        start_with_readable_logs(world, index)?;
     }
     world.log_event("cure", "all faults have ended");
     world.checker.reset_client_progress();
@@ -292,6 +292,14 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Starts a node that is down, after restoring the ends of logs that would fail its recovery.
+fn start_with_readable_logs(world: &mut World<'_>, index: usize) -> Result<()> {
+    if world.machines[index].life.is_none() {
+        world.undo_damage(|_, of, damage| of == index && damage.is_unreadable_log_end())?;
+    }
+    world.start(index)
+}
+
 /// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
 fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
     let all_run = active_machines(world)
@@ -307,7 +315,7 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
             .is_some_and(|life| life.needs_restart)
         {
             world.stop(index, STOP_TIMEOUT_NS)?;
-            world.start(index)?;
+            start_with_readable_logs(world, index)?;
         }
     }
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);

@@ -379,7 +379,9 @@ impl World<'_> {
     }
 
     pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {
-        self.checker.elects_uncleanly |= is_unclean;
+        if is_unclean {
+            self.checker.unclean_elections.insert(None);
+        }
         let kind = if is_unclean { "unclean" } else { "preferred" };
         self.ask(
             "leader-election",
@@ -402,7 +404,8 @@ impl World<'_> {
                     && partition.elr.is_empty()
                     && partition.last_known_elr.is_empty()
                 {
-                    self.checker.elects_uncleanly = true;
+                    let target = (topic.name.clone(), *index);
+                    self.checker.unclean_elections.insert(Some(target));
                     self.ask(
                         "leader-election",
                         &format!(

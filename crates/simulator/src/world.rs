@@ -100,6 +100,7 @@ impl<'a> World<'a> {
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
+        kernel.has_nowait = !seed.is_multiple_of(5);
         let (machines, clients, triggers, tools, output, started_clients) = Default::default();
         let (checker, root) = (InvariantChecker::new(plan.syncs_all), root.to_owned());
         if is_tiered {
@@ -276,7 +277,6 @@ impl<'a> World<'a> {
         }
         machine.write_mount_tables(self.plan.has_fstab)?;
         let (host, directory) = (machine.host, machine.directory.clone());
-        self.undo_damage(|_, of, damage| of == index && damage.is_unreadable_log_end())?;
         self.log_event(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"]
             .map(str::to_owned)
@@ -299,7 +299,7 @@ impl<'a> World<'a> {
             .iter()
             .flat_map(|it| &it.disks)
             .any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
-        let (machine, bad_disks) = (&self.machines[index], self.bad_disks(index));
+        let (machine, mut bad_disks) = (&self.machines[index], self.bad_disks(index));
         let health = |place: &usize| self.kernel.disks[machine.disks[*place]].health;
         let filled_disks = bad_disks
             .iter()
@@ -309,7 +309,15 @@ impl<'a> World<'a> {
         let has_failed = |place: &usize| {
             machine.missing_disks.contains(place) || self.plan.is_disk_failure(health(place))
         };
-        let failed_disks = bad_disks.iter().copied().filter(has_failed).collect();
+        // Recovery takes a directory offline at an unreadable end of a log, as in Kafka.
+        let fails_recovery = |place: &usize| {
+            let root = &self.kernel.disks[machine.disks[*place]].root;
+            let mut damage = machine.damage.iter();
+            damage.any(|it| it.path.starts_with(root) && it.is_unreadable_log_end())
+        };
+        let mut failed_disks: BTreeSet<_> = bad_disks.iter().copied().filter(has_failed).collect();
+        failed_disks.extend((0..machine.disks.len()).filter(fails_recovery));
+        bad_disks.extend(&failed_disks);
         self.machines[index].life = Some(Incarnation {
             process,
             bad_disks,

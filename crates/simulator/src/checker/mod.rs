@@ -96,8 +96,9 @@ pub(crate) struct InvariantChecker {
     fetchers: BTreeMap<(i32, i64), ProcessId>,
     /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
     harmed_replicas: Vec<(i32, String, i32)>,
-    /// Whether an unclean election was requested since the cluster last converged.
-    pub(crate) elects_uncleanly: bool,
+    /// The partitions for which an unclean election was requested since the cluster last converged.
+    /// `None` stands for all.
+    pub(crate) unclean_elections: BTreeSet<Option<(String, i32)>>,
     /// The brokers that stopped cleanly and have not registered since.
     pub(crate) stopped_cleanly: BTreeSet<i32>,
     /// Whether the object store or a connection to it had a fault since the cluster last converged.
@@ -196,7 +197,7 @@ impl InvariantChecker {
             unlisted: BTreeSet::new(),
             fetchers: BTreeMap::new(),
             harmed_replicas: Vec::new(),
-            elects_uncleanly: false,
+            unclean_elections: BTreeSet::new(),
             stopped_cleanly: BTreeSet::new(),
             store_was_disturbed: false,
             unknown_objects: BTreeSet::new(),
@@ -625,15 +626,17 @@ impl InvariantChecker {
                     .get(&id)
                     .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
         };
+        let is_requested = [None, Some((topic.to_owned(), index))]
+            .iter()
+            .any(|target| self.unclean_elections.contains(target));
         let may_lack_records = if replaces_recreated_replica(image, old, new) {
             // The most complete log must win, so a record is lost only with all its copies.
             let copies = MIN_INSYNC_REPLICAS.min(old.replicas.len() - old.adding_replicas.len());
-            self.elects_uncleanly
-                || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
+            is_requested || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
         } else {
             has_lost_data(new.leader)
         };
-        (is_unclean && self.elects_uncleanly) || (is_last_resort && may_lack_records)
+        (is_unclean && is_requested) || (is_last_resort && may_lack_records)
     }
 
     /// Creates reference logs for new partitions, and records what their configs allow to be
@@ -928,7 +931,7 @@ impl InvariantChecker {
         self.amnesia.clear();
         self.unlisted.clear();
         self.harmed_replicas.clear();
-        self.elects_uncleanly = false;
+        self.unclean_elections.clear();
         self.store_was_disturbed = false;
         Ok(())
     }

@@ -95,6 +95,8 @@ pub(crate) struct Kernel {
     pub(crate) disks: Vec<Disk>,
     /// The maximum simulated fsync latency.
     pub(crate) max_sync_ns: u64,
+    /// Whether the file system supports `RWF_NOWAIT`. Overlayfs, ZFS and macOS do not.
+    pub(crate) has_nowait: bool,
     /// The number of simulated system calls so far, and a hash of their order.
     pub(crate) calls: u64,
     pub(crate) fingerprint: u64,
@@ -116,6 +118,7 @@ impl Kernel {
             network: Network::new(Random::new(random.next_u64())),
             disks: Vec::new(),
             max_sync_ns: 5 * MILLISECOND,
+            has_nowait: true,
             calls: 0,
             fingerprint: 0,
             processes: BTreeMap::new(),

@@ -191,6 +191,9 @@ impl Syscall<'_> {
         if flags & libc::RWF_NOWAIT == 0 {
             return self.read_file(bytes);
         }
+        if !self.has_nowait {
+            return return_errno(libc::EOPNOTSUPP);
+        }
         if self.read_obstacle(disk, inode, bytes).is_some() || self.random.one_in(5) {
             return return_errno(libc::EAGAIN);
         }
