@@ -17,7 +17,7 @@
 //! 2. `unsynced_tail`, then `txn_indexes`. Each guards one small file.
 //! 3. `segments` (the map), then `epochs`, then `offsets` (plain numbers), all held briefly. Reads
 //!    take only these three, so they run in parallel with an append. `topic_id_is_unsynced` comes
-//!    after `epochs`, and `tier` after `offsets`.
+//!    after `epochs`, and `tier` after `offsets`. `segments_with_aborts` comes after `segments`.
 //! 4. A segment's `failed_sync`, held during a sync or writeback. Then its `inner`, which guards
 //!    its indexes.
 //!
@@ -31,6 +31,7 @@
 //! `flush_settings`, `swap`, `repair`, and for tiered topics `tier`, `upload`, `local_retention`
 //! and `continuation`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
@@ -187,6 +188,8 @@ pub struct Log {
     unsynced_tail: Mutex<UnsyncedTail>,
     /// Locked after `unsynced_tail` and before `segments`.
     txn_indexes: Mutex<TxnIndexList>,
+    /// The base offsets of all segments that may have aborted transactions.
+    segments_with_aborts: Mutex<BTreeSet<i64>>,
     cleaning: Cleaning,
     syncs: SyncTracker,
     loads: cold_reads::Loads,
@@ -307,6 +310,7 @@ impl Log {
             epochs: Mutex::new(loaded.epochs),
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
             txn_indexes: Mutex::new(loaded.txn_indexes),
+            segments_with_aborts: Mutex::default(),
             cleaning: Cleaning::default(),
             loads: cold_reads::Loads::default(),
             syncs: SyncTracker::new(&options.config, loaded.recovery_point),
@@ -329,6 +333,9 @@ impl Log {
             log.sync_records()?;
         }
         log.list_txn_indexes()?;
+        for segment in log.all_segments() {
+            log.note_aborts(&segment);
+        }
 
         // Close the files, because most of the thousands of logs loaded at startup stay idle.
         log.all_segments()

@@ -105,6 +105,22 @@ impl TxnIndex {
             .collect())
     }
 
+    /// Returns the number of transactions whose marker is below `offset`.
+    ///
+    /// [`EntryFile::partition_point`] skips unreadable entries, which would hide their aborts.
+    fn count_below(&mut self, offset: i64) -> Result<usize, StorageError> {
+        let (mut low, mut high) = (0, self.file.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.entry(middle)?.last_offset < offset {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
     /// Adds the transactions that overlap `[from, to)` to `found`. Returns true if later segments
     /// need not be searched.
     pub(super) fn collect(
@@ -113,9 +129,9 @@ impl TxnIndex {
         to: i64,
         found: &mut Vec<AbortedTxn>,
     ) -> Result<bool, StorageError> {
-        for n in 0..self.file.len() {
+        for n in self.count_below(from)?..self.file.len() {
             let txn = self.entry(n)?;
-            if txn.last_offset >= from && txn.first_offset < to {
+            if txn.first_offset < to {
                 found.push(txn);
             }
             if txn.last_stable_offset >= to {
@@ -127,10 +143,7 @@ impl TxnIndex {
 
     /// Removes the transactions whose marker is at or above `offset`.
     pub(super) fn truncate_to(&mut self, offset: i64) -> Result<(), StorageError> {
-        let mut kept = 0;
-        while kept < self.file.len() && self.entry(kept)?.last_offset < offset {
-            kept += 1;
-        }
+        let kept = self.count_below(offset)?;
         self.file.truncate(kept)
     }
 
@@ -208,5 +221,28 @@ mod tests {
         index.truncate_to(13).expect("truncated");
         assert_eq!(index.file.len(), 1);
         assert!(index.is_sane().expect("read"));
+    }
+
+    #[test]
+    fn a_lookup_reads_only_a_few_entries_and_fails_at_an_unreadable_one() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("x.txnindex");
+        let aborted = |n: i64| txn(n, 2 * n, 2 * n + 1, 2 * n + 2);
+        let bytes: Vec<u8> = (0..5000).flat_map(|n| aborted(n).to_bytes()).collect();
+        fs::write(&path, &bytes).expect("written");
+        let mut index = TxnIndex::new(path.clone(), 0).expect("opened");
+        let mut collect = |n: i64| {
+            let mut found = Vec::new();
+            index.collect(2 * n, 2 * n + 1, &mut found).map(|_| found)
+        };
+
+        for n in [0, 1, 2499, 2500, 4999] {
+            assert_eq!(collect(n).expect("searched"), [aborted(n)]);
+        }
+        assert_eq!(collect(5000).expect("searched"), []);
+
+        let _bad = fs::faults::BadSector::new(&path, 0);
+        assert_eq!(collect(4000).expect("searched"), [aborted(4000)]);
+        assert!(collect(5).is_err());
     }
 }

@@ -475,6 +475,7 @@ impl Log {
         for completed in completed_txns {
             let last_stable_offset = writer.producers.last_stable_offset_after(completed);
             segment.append_completed_txn(completed, last_stable_offset)?;
+            self.note_aborts(&segment);
             writer.producers.complete_txn(completed);
         }
 

@@ -447,7 +447,7 @@ impl Log {
             if segment.collect_aborted(from, to, &mut found)? {
                 break;
             }
-            candidate = self.higher_segment(segment.base_offset());
+            candidate = self.next_segment_with_aborts(segment.base_offset());
         }
 
         Ok(found
@@ -457,6 +457,31 @@ impl Log {
                 first_offset: txn.first_offset,
             })
             .collect())
+    }
+
+    /// Makes reads search `segment` if it has aborted transactions, or if damage may hide some.
+    /// Call this before readers can see the markers.
+    pub(super) fn note_aborts(&self, segment: &Segment) {
+        if segment.aborted_count() == 0 && !segment.is_damaged() {
+            return;
+        }
+
+        let segments = self.segments();
+        let mut with_aborts = self.segments_with_aborts.lock();
+        with_aborts.insert(segment.base_offset());
+
+        // Forget deleted segments once they are the majority, so that this is rarely a scan.
+        if with_aborts.len() > 2 * segments.len() {
+            with_aborts.retain(|base_offset| segments.contains_key(base_offset));
+        }
+    }
+
+    pub(super) fn next_segment_with_aborts(&self, base_offset: i64) -> Option<Arc<Segment>> {
+        let segments = self.segments();
+        self.segments_with_aborts
+            .lock()
+            .range(base_offset + 1..)
+            .find_map(|later| segments.get(later).cloned())
     }
 
     /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the

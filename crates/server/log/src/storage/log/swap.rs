@@ -92,6 +92,7 @@ impl Log {
             "",
         )?);
         segment.set_end_offset(old.last().unwrap_or(&segment).end().offset);
+        self.note_aborts(&segment);
 
         let is_old = |base_offset: i64| {
             old.iter()

@@ -196,6 +196,32 @@ fn a_batch_waits_for_those_before_it_to_be_verified() {
 }
 
 #[test]
+fn a_read_finds_an_abort_many_segments_later_without_visiting_those_between() {
+    let fixture = Fixture::new(LogConfig {
+        segment_bytes: 100,
+        ..LogConfig::default()
+    });
+    let mut log = fixture.open();
+    let guard = log.maybe_begin_verification(1, 0, 0, false).expect("begun");
+    produce(&log, &txn_batch(1, 0, 0, "aborted"), guard).expect("appended");
+    for _ in 0..5 {
+        produce(&log, &super::plain_batch(START_MS, &["kept"]), None).expect("appended");
+    }
+    append_end_marker(&log, &marker(1, 0, 1, false), 0).expect("marker");
+    assert_eq!(log.segment_count(), 7);
+
+    for _ in 0..2 {
+        let next = log.next_segment_with_aborts(0);
+        assert_eq!(next.map(|segment| segment.base_offset()), Some(6));
+        assert_eq!(read_committed(&log), ["kept"; 5]);
+
+        drop(log);
+        log = fixture.open();
+        log.maybe_increment_high_watermark(log.log_end_offset());
+    }
+}
+
+#[test]
 fn zombies_are_fenced_before_verification() {
     let fixture = Fixture::new(LogConfig::default());
     let log = fixture.open();
