@@ -4,19 +4,24 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, PoisonError};
 use std::time::Duration;
 
 use ottla_wire::internal::sync::Mutex;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Four readers saturate a disk. More would lengthen its queue, in which the file system's journal
-/// waits too, and appends wait for the journal.
-pub(super) type ReadPool = IoPool<4>;
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
+/// Four readers saturate a small machine's disk. More would lengthen its queue, in which the file
+/// system's journal waits too, and appends wait for the journal. Larger machines have faster disks,
+/// and the readers also verify checksums.
+pub(super) type ReadPool = IoPool<4, 16>;
+
+/// A pool whose limit is one thread for every two cores, but between `MIN` and `MAX`.
 #[derive(Clone, Default)]
-pub(super) struct IoPool<const THREADS: usize>(Arc<(Mutex<State>, Condvar)>);
+pub(super) struct IoPool<const MIN: usize, const MAX: usize = MIN>(Arc<(Mutex<State>, Condvar)>);
 
 #[derive(Default)]
 struct State {
@@ -25,11 +30,15 @@ struct State {
     idle_threads: usize,
 }
 
-impl<const THREADS: usize> IoPool<THREADS> {
+impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
+    fn max_threads(cores: usize) -> usize {
+        (cores / 2).clamp(MIN, MAX)
+    }
+
     pub(super) fn submit(&self, job: Box<dyn FnOnce() + Send>) {
         let (state, has_job) = &*self.0;
         let mut state = state.lock();
-        if state.jobs.len() >= state.idle_threads && state.threads < THREADS {
+        if state.jobs.len() >= state.idle_threads && state.threads < Self::max_threads(*CORES) {
             let pool = self.clone();
             state.threads += usize::from(
                 std::thread::Builder::new()
@@ -86,7 +95,7 @@ impl<const THREADS: usize> IoPool<THREADS> {
     }
 }
 
-impl<const THREADS: usize> std::fmt::Debug for IoPool<THREADS> {
+impl<const MIN: usize, const MAX: usize> std::fmt::Debug for IoPool<MIN, MAX> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("IoPool").finish_non_exhaustive()
     }
@@ -97,6 +106,13 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[test]
+    fn only_the_read_pool_grows_with_the_cores() {
+        let cores = [1, 8, 16, 256];
+        assert_eq!(cores.map(ReadPool::max_threads), [4, 4, 8, 16]);
+        assert_eq!(cores.map(IoPool::<1>::max_threads), [1; 4]);
+    }
 
     #[test]
     fn blocked_jobs_take_a_bounded_number_of_threads_and_all_run_later() {
@@ -113,7 +129,7 @@ mod tests {
                 sender.send(()).expect("received");
             }));
         }
-        assert_eq!(pool.0.0.lock().threads, 4);
+        assert_eq!(pool.0.0.lock().threads, ReadPool::max_threads(*CORES));
         drop((hang, sender));
         assert_eq!(finished.iter().count(), 100);
     }
