@@ -171,4 +171,9 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
             sum("kafka_consumergroup_lag_seconds") > 0.0
         });
     }
+
+    // Only the scrapes have read the topic.
+    let topic_sum = |name: &str| sum(&format!("kafka_server_brokertopicmetrics_{name}_total"));
+    assert!(topic_sum("bytesin") > 0.0);
+    assert_eq!(["bytesout", "totalfetchrequests"].map(topic_sum), [0.0; 2]);
 }

@@ -21,6 +21,9 @@
 //!
 //! Differs: a follower without CLUSTER_ACTION cannot evict client sessions.
 //!
+//! Differs: topic metrics leave out the debugging replica if it has CLUSTER_ACTION, because brokers
+//! use that id to measure lag and to repair logs.
+//!
 //! Differs: a follower fetch with a newer leader epoch than this broker's waits briefly instead of
 //! failing. An error would make the follower back off, which delays `acks=all` writes.
 
@@ -104,6 +107,8 @@ pub struct FetchLimits {
     is_peer: bool,
     /// Whether topic ACLs and client quotas apply: the reader is not a follower or peer broker.
     is_client: bool,
+    /// Whether the reader is a broker that does not replicate, so that no topic metric counts it.
+    is_internal: bool,
     /// The client can read from followers.
     reads_followers: bool,
     /// The rack and listener of a client that wants to read from a replica in its rack.
@@ -155,9 +160,12 @@ pub fn open_fetch_context(
 
     let is_privileged =
         follower.is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
-    let is_peer = replica_id == DEBUGGING_REPLICA
-        && broker_epoch >= 0
-        && broker.access(ctx).may(ClusterAction, Resource::CLUSTER);
+    let is_internal = replica_id == DEBUGGING_REPLICA
+        && broker
+            .access(ctx)
+            .without_denial_log()
+            .may(ClusterAction, Resource::CLUSTER);
+    let is_peer = is_internal && broker_epoch >= 0;
     let is_client = follower.is_none() && !is_peer;
     if is_privileged || is_peer {
         ctx.exempt_from_quotas();
@@ -220,6 +228,7 @@ pub fn open_fetch_context(
         is_privileged,
         is_peer,
         is_client,
+        is_internal,
         reads_followers,
         rack_and_listener,
     };
@@ -329,6 +338,7 @@ pub async fn serve_fetch(
 
     let image = broker.image();
     match limits.follower {
+        None if limits.is_internal => {}
         None => record_fetch_metrics(broker, &image, &results),
         Some((follower, _)) => record_replicated_bytes(broker, follower, &results),
     }

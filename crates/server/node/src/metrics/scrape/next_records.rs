@@ -14,6 +14,7 @@ use ottla_client::internal::lag::{
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::inter_broker::LeaderLocation;
 use ottla_log::storage::log::FetchIsolation;
+use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::replicas::Replicas;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
@@ -93,6 +94,9 @@ impl Fetcher for LeaderFetcher<'_> {
                 Arc::clone(&self.0.inter_broker),
                 fetch_request(wanted, isolation),
             );
+            // This id keeps the fetch out of the leader's topic metrics.
+            request.replica_state.replica_id = DEBUGGING_REPLICA;
+
             // Recent versions of Fetch have topic ids instead of names.
             let mut names = BTreeMap::new();
             for topic in &mut request.topics {
