@@ -270,6 +270,36 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
 }
 
 #[test]
+fn records_that_need_verification_count_once_towards_a_quota() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start_in(dir.path());
+    let mut admin = broker.connect();
+    admin.create_topic("t", 1);
+    admin.produce("t", 0, batch(&[&"x".repeat(4000)]), 1);
+    assert_eq!(broker.terminate(), Some(0));
+
+    // The first fetch opens the files, so that the others are planned without a load.
+    let broker = Broker::start_in(dir.path());
+    let fetch = || broker.connect().call(&fetch_request("t", 0, 0), 12);
+    let has_records = |response: &FetchResponse| {
+        let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+        partitions.any(|it| it.records.as_ref().is_some_and(|it| it.len() > 4000))
+    };
+    test_support::wait::wait_until("the broker leads", || has_records(&fetch()));
+    set(
+        &mut broker.connect(),
+        &[("user", None)],
+        "consumer_byte_rate",
+        1000.0,
+    );
+
+    let outcomes = [(); 3]
+        .map(|()| fetch())
+        .map(|it| (has_records(&it), it.throttle_time_ms > 0));
+    assert_eq!(outcomes, [(true, false), (true, false), (false, true)]);
+}
+
+#[test]
 fn the_controller_mutation_quota_rejects_in_strict_versions() {
     let broker = Broker::start();
     let mut admin = broker.connect();

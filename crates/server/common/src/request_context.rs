@@ -11,6 +11,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use tokio::sync::SemaphorePermit;
 use tokio::task::AbortHandle;
 
 use crate::permission_cache::PermissionCache;
@@ -140,6 +141,9 @@ pub struct ConnectionFacts {
     /// The first disk that had no space for a Produce. It takes no more records of this connection.
     #[doc(hidden)]
     pub full_disk: OnceLock<Arc<DirHealth>>,
+    /// The share of the broker's budget for cold reads that a Fetch holds until it is sent.
+    #[doc(hidden)]
+    pub loaded_bytes: Mutex<Vec<SemaphorePermit<'static>>>,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
 }

@@ -70,6 +70,13 @@ impl Throttle {
         self.bytes_per_second.store(limit, Ordering::Relaxed);
     }
 
+    /// Returns whether there is a rate limit.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_set(&self) -> bool {
+        self.bytes_per_second.load(Ordering::Relaxed) != NO_LIMIT
+    }
+
     /// Returns whether the broker's replica of this partition is throttled.
     pub fn applies_to(
         &self,
@@ -77,7 +84,7 @@ impl Throttle {
         broker_id: i32,
         partition: &TopicPartition,
     ) -> bool {
-        if self.bytes_per_second.load(Ordering::Relaxed) == NO_LIMIT {
+        if !self.is_set() {
             return false;
         }
         let replicas = image.configs.value(
@@ -104,6 +111,12 @@ impl Throttle {
 
     /// Returns whether the measured replication rate exceeds the limit.
     pub fn is_exceeded(&self, now_ms: u64) -> bool {
+        self.is_exceeded_with(0, now_ms)
+    }
+
+    /// Like [`Throttle::is_exceeded`], but also counts `unrecorded_bytes`.
+    #[doc(hidden)]
+    pub fn is_exceeded_with(&self, unrecorded_bytes: usize, now_ms: u64) -> bool {
         let limit = self.bytes_per_second.load(Ordering::Relaxed);
         if limit == NO_LIMIT {
             return false;
@@ -112,9 +125,10 @@ impl Throttle {
         let recent = used
             .iter()
             .filter(|&&(second, _)| second + WINDOW_SECS > now_ms / 1000);
-        let (oldest, sum) = recent.fold((u64::MAX, 0), |(oldest, sum), &(second, bytes)| {
-            (oldest.min(second), sum + bytes)
-        });
+        let (oldest, sum) = recent.fold(
+            (u64::MAX, unrecorded_bytes as u64),
+            |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes),
+        );
         let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);
         u128::from(sum) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
     }
@@ -146,6 +160,7 @@ mod tests {
         assert!(!throttle.is_exceeded(15_000));
         throttle.record(1, 100_000);
         assert!(!throttle.is_exceeded(100_000));
+        assert!(throttle.is_exceeded_with(100_000, 100_000));
     }
 
     #[test]

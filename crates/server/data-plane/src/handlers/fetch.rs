@@ -15,6 +15,8 @@
 //! - A consumer waits for records that are not in the page cache, even beyond `max_wait_ms`. A
 //!   follower gets them with a later response, so that catching up does not delay `acks=all`
 //!   writes.
+//! - Records that `min_bytes` or a quota holds back are neither loaded nor verified. Such a read is
+//!   planned from the batches' positions, and repeated once the response is due.
 //! - Offsets that exist only in remote storage are handled by [`remote`].
 //! - In a session, a partition where the reader has caught up is skipped until it changes.
 //!   Partitions with errors or unsent records are read every time.
@@ -74,9 +76,11 @@ pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
     /// The size of the records in `results`.
     bytes: usize,
-    /// The bytes that count towards `min_bytes`. Unlike `bytes`, they include first batches that
-    /// are left out because they exceed a limit.
+    /// The bytes that count towards `min_bytes`. Unlike `bytes`, they include planned reads, and
+    /// first batches that are left out because they exceed a limit.
     available_bytes: usize,
+    /// The part of `bytes` that counts towards the replication quota.
+    throttled_bytes: usize,
     /// Whether to respond at once, because a partition has an error or a backlog in an older
     /// segment, or the reader's log diverged.
     is_urgent: bool,
@@ -96,6 +100,8 @@ pub type PartitionLookup = Result<Arc<Partition>, ErrorCode>;
 pub struct FetchLimits {
     max_bytes: usize,
     min_bytes: usize,
+    /// Whether the client has a bandwidth quota.
+    has_quota: bool,
     /// The maximum time to wait for new records. 0 means respond immediately.
     max_wait_ms: u32,
     isolation: FetchIsolation,
@@ -222,6 +228,7 @@ pub fn open_fetch_context(
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)
             .min(max_bytes),
+        has_quota: quota_max_bytes.is_some(),
         max_wait_ms: u32::try_from(request.max_wait_ms).unwrap_or(0),
         isolation,
         follower,
@@ -311,12 +318,9 @@ pub async fn serve_fetch(
         ))
         .await;
     }
-    let ReadPass {
-        results, caught_up, ..
-    } = pass;
 
     if ctx.account.is_some() && limits.is_client {
-        let throttle_ms = broker.quotas.charge_fetch(ctx, response_bytes(&results));
+        let throttle_ms = broker.quotas.charge_fetch(ctx, response_bytes(&pass));
         if throttle_ms > 0 {
             // The session is unchanged, so the client fetches the same records again.
             return FetchResponse {
@@ -326,11 +330,14 @@ pub async fn serve_fetch(
         }
     }
 
-    let (session_id, results) =
-        broker
-            .fetch_sessions
-            .close(context, results, broker.clock.monotonic_ms());
-    for (index, wake_ups) in caught_up {
+    let now_ms = broker.clock.monotonic_ms();
+    if pass.throttled_bytes > 0 {
+        let throttle = &broker.replicas.host().leader_throttle;
+        throttle.record(pass.throttled_bytes, now_ms);
+    }
+
+    let (session_id, results) = broker.fetch_sessions.close(context, pass.results, now_ms);
+    for (index, wake_ups) in pass.caught_up {
         if let Ok(partition) = &partitions[index] {
             mark_idle(context, &context.wanted[index], partition, limits, wake_ups);
         }
@@ -391,30 +398,55 @@ pub async fn read_or_wait(
     // Stays true while the follower's epoch is ahead, as its fetch offset is not yet recorded.
     let mut is_first = true;
     let mut must_respond = false;
+    // Set for the one read that follows a plan.
+    let mut is_due = false;
 
     loop {
         let wake_ups_before_read = count_wake_ups(&partitions[registered..], is_follower);
-        let mut pass = read_partitions(broker, context, &partitions, limits, is_first);
+        let plan_below_bytes = if std::mem::take(&mut is_due) {
+            0
+        } else if limits.has_quota {
+            usize::MAX
+        } else {
+            limits.min_bytes
+        };
+        let mut pass = read_partitions(
+            broker,
+            context,
+            &partitions,
+            limits,
+            is_first,
+            plan_below_bytes,
+        );
 
         // A consumer waits for records that are not in the page cache. A follower does so only if
         // it would otherwise get an empty response at once.
         if !pass.cold.is_empty() && (!is_follower || (limits.max_wait_ms == 0 && pass.bytes == 0)) {
             pass = Box::pin(wait_for_disk(ctx, limits, pass, || {
-                read_partitions(broker, context, &partitions, limits, false)
+                read_partitions(broker, context, &partitions, limits, false, 0)
             }))
             .await;
             is_last_read |= !pass.cold.is_empty();
         }
 
+        is_first = pass.is_follower_ahead;
         if is_last_read
             || pass.is_urgent
             || pass.available_bytes >= limits.min_bytes
             || (must_respond && !pass.is_follower_ahead)
         {
+            // A throttled client gets no records, so a plan is enough to charge it.
+            is_due = pass.cold.planned_bytes > 0
+                && !(limits.has_quota
+                    && broker
+                        .quotas
+                        .would_throttle_fetch(ctx, response_bytes(&pass)));
+            if is_due {
+                continue;
+            }
             return (pass, partitions);
         }
 
-        is_first = pass.is_follower_ahead;
         let max_wait_ms = if pass.is_follower_ahead {
             limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS)
         } else {
@@ -482,6 +514,11 @@ async fn wait_for_disk(
 
     // A peer would conclude from an empty response that this replica lacks the records.
     while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || limits.is_peer) {
+        ctx.connection
+            .loaded_bytes
+            .lock()
+            .append(&mut pass.cold.permits);
+
         let started = Instant::now();
         let is_loaded = pass.cold.wait().await;
         ctx.waited.add(started.elapsed());
@@ -578,22 +615,30 @@ pub fn deny_unreadable(
     }
 }
 
-/// Reads all partitions once. With `is_first`, also records a follower's fetch offsets.
+/// Reads all partitions once. With `is_first`, also records a follower's fetch offsets. Records
+/// that need verification are only planned unless they bring the response to `plan_below_bytes`.
 pub fn read_partitions(
     broker: &Broker,
     context: &FetchContext,
     partitions: &[PartitionLookup],
     limits: &FetchLimits,
     is_first: bool,
+    plan_below_bytes: usize,
 ) -> ReadPass {
     let mut pass = ReadPass {
         results: Vec::with_capacity(partitions.len()),
         bytes: 0,
         available_bytes: 0,
+        throttled_bytes: 0,
         is_urgent: false,
         is_follower_ahead: false,
         caught_up: Vec::new(),
-        cold: ColdReads::default(),
+        // Clients must not slow down replication, so only `max_bytes` limits a broker's loads.
+        cold: ColdReads::new(if limits.is_client {
+            limits.min_bytes
+        } else {
+            usize::MAX
+        }),
     };
 
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
@@ -622,6 +667,13 @@ pub fn read_partitions(
             continue;
         }
 
+        // After one planned read the pass is repeated, so it need not verify anything else.
+        let planned_before = pass.cold.planned_bytes;
+        let missing_bytes = match planned_before {
+            0 => plan_below_bytes.saturating_sub(pass.available_bytes),
+            _ => usize::MAX,
+        };
+
         let outcome = partition
             .as_ref()
             .map_err(|error| *error)
@@ -637,23 +689,33 @@ pub fn read_partitions(
                 } else {
                     pass.cold.reserved_bytes
                 };
-                let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
+                let params =
+                    fetch_params(wanted, limits, pass.bytes + planned_before + reserved_bytes);
 
-                pass.cold.read(partition, params.max_bytes, || {
-                    let Some((replica_id, broker_epoch)) = limits.follower else {
-                        return read_as_client_or_peer(partition, &params, limits);
-                    };
-                    let follower = FollowerFetch {
-                        replica_id,
-                        broker_epoch,
-                        log_start_offset: wanted.log_start_offset,
-                    };
-                    partition
-                        .fetch_as_follower(&params, &follower, is_first)
-                        .map(|outcome| {
-                            apply_replication_quota(broker, partition, replica_id, outcome)
-                        })
-                })
+                pass.cold.read(
+                    partition,
+                    missing_bytes,
+                    pass.bytes,
+                    params.max_bytes,
+                    || {
+                        let Some((replica_id, broker_epoch)) = limits.follower else {
+                            return read_as_client_or_peer(partition, &params, limits);
+                        };
+                        let follower = FollowerFetch {
+                            replica_id,
+                            broker_epoch,
+                            log_start_offset: wanted.log_start_offset,
+                        };
+                        read_as_follower(
+                            broker,
+                            partition,
+                            &params,
+                            &follower,
+                            is_first,
+                            &mut pass.throttled_bytes,
+                        )
+                    },
+                )
             });
 
         let data = match outcome {
@@ -666,13 +728,14 @@ pub fn read_partitions(
 
                 // A cold partition keeps its share of the limit, so there may be nothing to send
                 // yet.
-                if pass.bytes > 0 || !info.first_entry_incomplete {
-                    pass.available_bytes += info.records.len();
+                if pass.bytes + planned_before > 0 || !info.first_entry_incomplete {
+                    let bytes = info.records.len() + pass.cold.planned_bytes - planned_before;
+                    pass.available_bytes += bytes;
                     if pass.available_bytes < limits.min_bytes
                         && let Ok(partition) = partition
                     {
                         pass.is_urgent |=
-                            partition.has_backlog(&info, wanted.fetch_offset, limits.isolation);
+                            partition.has_backlog(bytes, wanted.fetch_offset, limits.isolation);
                     }
                 }
                 to_partition_data(wanted.partition, info, &mut pass.bytes)
@@ -806,47 +869,58 @@ pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
     }
 }
 
-/// Withholds the records if the follower is not in sync and the replication quota is exceeded
-/// (KIP-73).
+/// Reads for a follower, but no records if it is not in sync and the replication quota is exceeded
+/// (KIP-73). Adds the records that count towards that quota to `throttled_bytes`.
 /// Source: `ReplicaManager.shouldLeaderThrottle`.
-pub fn apply_replication_quota(
+#[inline]
+fn read_as_follower(
     broker: &Broker,
     partition: &Partition,
-    replica_id: i32,
-    outcome: FetchOutcome,
-) -> FetchOutcome {
+    params: &FetchParams,
+    follower: &FollowerFetch,
+    mut is_first: bool,
+    throttled_bytes: &mut usize,
+) -> Result<FetchOutcome, ErrorCode> {
+    partition.check_disk()?;
+
     let host = broker.replicas.host();
-    match outcome {
-        FetchOutcome::Data(info)
-            if !info.records.is_empty()
-                && host.leader_throttle.applies_to(
-                    &host.image(),
-                    host.broker_id,
-                    partition.topic_partition(),
-                )
-                && !partition.waits_for(replica_id) =>
-        {
-            let now_ms = broker.clock.monotonic_ms();
-            if host.leader_throttle.is_exceeded(now_ms) {
-                return FetchOutcome::Data(ReadInfo {
-                    records: Records::default(),
-                    ..info
-                });
-            }
-            host.leader_throttle.record(info.records.len(), now_ms);
-            FetchOutcome::Data(info)
+    let throttle = &host.leader_throttle;
+    let is_throttled = || {
+        throttle.is_set()
+            && !partition.waits_for(follower.replica_id)
+            && throttle.applies_to(&host.image(), host.broker_id, partition.topic_partition())
+    };
+
+    if is_throttled() && throttle.is_exceeded_with(*throttled_bytes, broker.clock.monotonic_ms()) {
+        let without_records = FetchParams {
+            max_bytes: 0,
+            min_one_message: false,
+            ..*params
+        };
+        let outcome = partition.fetch_as_follower(&without_records, follower, is_first)?;
+
+        // The fetch offset may have shown that the follower has caught up.
+        if !partition.waits_for(follower.replica_id) {
+            return Ok(outcome);
         }
-        outcome => outcome,
+        is_first = false;
     }
+
+    let outcome = partition.fetch_as_follower(params, follower, is_first)?;
+    if let FetchOutcome::Data(info) = &outcome
+        && !info.first_entry_incomplete
+        && is_throttled()
+    {
+        *throttled_bytes += info.records.len();
+    }
+    Ok(outcome)
 }
 
-pub fn response_bytes(results: &[(TopicKey, PartitionData)]) -> usize {
+/// Returns the size of the response, including the records that were only planned.
+pub fn response_bytes(pass: &ReadPass) -> usize {
     /// The approximate size of a partition's fields without its records.
     const PARTITION_BYTES: usize = 50;
-    results
-        .iter()
-        .map(|(_, data)| PARTITION_BYTES + data.records.as_ref().map_or(0, Records::len))
-        .sum()
+    pass.results.len() * PARTITION_BYTES + pass.bytes + pass.cold.planned_bytes
 }
 
 pub fn find_topic<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a Arc<TopicImage>> {

@@ -234,6 +234,9 @@ async fn send_reply(
                 .map_err(|error| debug!(%address, "writing a response failed: {error}"))
                 .ok()?;
 
+            if api_key == Some(Api::Fetch) {
+                peer.connection.loaded_bytes.lock().clear();
+            }
             if let Some(api_key) = api_key {
                 let throttle = Duration::from_millis(u64::from(throttle_ms));
                 node.metrics.requests.sent(

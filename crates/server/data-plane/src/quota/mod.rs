@@ -199,6 +199,16 @@ impl Quotas {
         throttle_ms
     }
 
+    /// Returns whether a fetch response of `bytes` would exceed the client's bandwidth quota.
+    pub(crate) fn would_throttle_fetch(&self, ctx: &RequestContext, bytes: usize) -> bool {
+        let now_ms = self.now_ms();
+        let record = |bytes| self.record(QuotaKind::Fetch, ctx, bytes, i64::MAX, now_ms);
+
+        let throttle_ms = record(bytes as f64);
+        record(-(bytes as f64));
+        throttle_ms > 0
+    }
+
     /// Returns the largest fetch size that the quota allows. Larger responses would always be
     /// throttled.
     pub(crate) fn max_fetch_burst_bytes(&self, ctx: &RequestContext) -> Option<usize> {

@@ -126,7 +126,7 @@ impl PendingFetch<'_> {
             if failed.len() == self.partitions.len() {
                 return failed;
             }
-            let mut cold = ColdReads::default();
+            let mut cold = ColdReads::new(self.fetch.min_bytes);
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates
                 .iter()
@@ -183,7 +183,7 @@ impl PendingFetch<'_> {
         };
         loaded
             .partition
-            .has_backlog(read, candidate.fetch_offset, self.isolation)
+            .has_backlog(read.records.len(), candidate.fetch_offset, self.isolation)
     }
 
     fn failed(&self) -> Vec<FetchedPartition> {
@@ -218,13 +218,13 @@ impl PendingFetch<'_> {
             }
         }
         let max_bytes = (self.fetch.max_bytes / offsets.len().max(1)).max(1);
-        let mut has_records = false;
+        let mut bytes = 0;
         let mut candidates = Vec::with_capacity(offsets.len());
         for (at, fetch_offset) in offsets {
             let Ok(loaded) = &self.partitions[at].1 else {
                 continue;
             };
-            let (min_one_message, isolation) = (!has_records, self.isolation);
+            let (min_one_message, isolation) = (bytes == 0, self.isolation);
             let params = FetchParams {
                 fetch_offset,
                 current_leader_epoch: -1,
@@ -233,7 +233,9 @@ impl PendingFetch<'_> {
                 min_one_message,
                 isolation,
             };
-            let mut read = cold.read(&loaded.partition, max_bytes, || Self::read(loaded, &params));
+            let mut read = cold.read(&loaded.partition, 0, bytes, max_bytes, || {
+                Self::read(loaded, &params)
+            });
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
             if is_remote && let Some(reads) = &self.shares.remote_reads {
                 let round = round.get_or_insert_with(|| {
@@ -248,7 +250,7 @@ impl PendingFetch<'_> {
                     },
                 );
             }
-            has_records |= read.as_ref().is_ok_and(|read| !read.records.is_empty());
+            bytes += read.as_ref().map_or(0, |read| read.records.len());
             candidates.push(Candidate {
                 at,
                 fetch_offset,

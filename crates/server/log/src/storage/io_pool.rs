@@ -1,6 +1,7 @@
 //! A bounded pool of threads that wait for one disk, so that request threads do not have to.
 //!
-//! Jobs start in the order of their submission. Threads start on demand and exit when idle.
+//! Jobs start in the order of their submission, unless one is urgent. Threads start on demand and
+//! exit when idle.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -36,6 +37,10 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
     }
 
     pub(super) fn submit(&self, job: Box<dyn FnOnce() + Send>) {
+        self.submit_with_priority(false, job);
+    }
+
+    pub(super) fn submit_with_priority(&self, is_urgent: bool, job: Box<dyn FnOnce() + Send>) {
         let (state, has_job) = &*self.0;
         let mut state = state.lock();
         if state.jobs.len() >= state.idle_threads && state.threads < Self::max_threads(*CORES) {
@@ -53,6 +58,7 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
             return job();
         }
         state.jobs.push_back(job);
+        state.jobs.rotate_right(usize::from(is_urgent));
         drop(state);
         has_job.notify_one();
     }
@@ -112,6 +118,26 @@ mod tests {
         let cores = [1, 8, 16, 256];
         assert_eq!(cores.map(ReadPool::max_threads), [4, 4, 8, 16]);
         assert_eq!(cores.map(IoPool::<1>::max_threads), [1; 4]);
+    }
+
+    #[test]
+    fn an_urgent_job_overtakes_the_waiting_ones() {
+        let (pool, (sender, order)) = (IoPool::<1>::default(), mpsc::channel());
+        let (release, released) = mpsc::channel::<()>();
+        let started = sender.clone();
+        pool.submit(Box::new(move || {
+            started.send(0).expect("received");
+            let _ = released.recv();
+        }));
+        assert_eq!(order.recv(), Ok(0));
+
+        for number in 1..=3 {
+            let sender = sender.clone();
+            let job = move || sender.send(number).expect("received");
+            pool.submit_with_priority(number == 3, Box::new(job));
+        }
+        drop((release, sender));
+        assert_eq!(Vec::from_iter(order), [3, 1, 2]);
     }
 
     #[test]

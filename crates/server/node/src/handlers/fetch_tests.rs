@@ -27,8 +27,8 @@ use ottla_wire::protocol::messages::fetch_request::{
 };
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::messages::{
-    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
-    RemoveTopicRecord, TopicRecord,
+    BrokerRegistrationChangeRecord, ConfigRecord, PartitionChangeRecord, PartitionRecord,
+    RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
 };
 
 use crate::node::server::Server;
@@ -108,6 +108,32 @@ impl Leader {
         self.partition(index)
             .append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1)
             .expect("appended");
+    }
+
+    /// Makes reads verify the partition's records.
+    fn age(&self, index: i32) {
+        let log = self.partition(index).log().expect("its log");
+        log.age();
+        log.age();
+    }
+
+    /// Corrupts the first record. The log reports damage once a read has verified it.
+    fn corrupt(&self, index: i32) {
+        self.age(index);
+        let path = &self
+            .partition(index)
+            .log()
+            .expect("its log")
+            .segment_paths()[0];
+        let file = std::fs::File::options()
+            .write(true)
+            .open(path)
+            .expect("opened");
+        std::os::unix::fs::FileExt::write_all_at(&file, b"x", 68).expect("written");
+    }
+
+    fn has_damage(&self, index: i32) -> bool {
+        self.partition(index).log().expect("its log").has_damage()
     }
 
     /// Returns a follower session and a consumer session, with all partitions idle.
@@ -579,4 +605,73 @@ async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
         (vec![3], id),
         "a wish counts once"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_below_min_bytes_are_verified_only_when_they_are_sent() {
+    let leader = Leader::start().await;
+    let [mut follower, _] = leader.sessions().await;
+    [1, 2, 3].into_iter().for_each(|index| leader.append(index));
+    leader.age(1);
+    leader.corrupt(2);
+
+    // Three batches are too few, and four are enough.
+    let batch_bytes = leader.partition(1).log().expect("its log").size_bytes() as i32;
+    let waiting = FetchRequest {
+        min_bytes: 4 * batch_bytes,
+        max_wait_ms: i32::MAX,
+        ..request(&[])
+    };
+    let completes = async {
+        assert!(!leader.has_damage(2));
+        leader.append(4);
+    };
+    let (fetched, ()) = tokio::join!(biased; follower.send(waiting), completes);
+    assert_eq!(fetched.with_records(), [1, 3, 4]);
+    assert!(leader.has_damage(2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_the_replication_throttle_withholds_are_not_verified() {
+    let leader = Leader::start().await;
+    let configs = [
+        (4, "1", "leader.replication.throttled.rate", "1"),
+        (2, "t", "leader.replication.throttled.replicas", "*"),
+    ];
+    for (resource_type, resource_name, name, value) in configs {
+        leader.publish(ConfigRecord {
+            resource_type,
+            resource_name: resource_name.to_owned(),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            ..Default::default()
+        });
+    }
+    for index in [1, 2, 3] {
+        leader.append(index);
+    }
+    for index in [1, 2] {
+        leader.publish(PartitionChangeRecord {
+            leader: 1,
+            isr: Some(vec![1]),
+            ..change(index)
+        });
+    }
+    leader.corrupt(2);
+
+    // The first partition uses up the quota, and the third is in sync.
+    let mut request = request(&[(1, 0), (2, 0), (3, 0)]);
+    for partition in &mut request.topics[0].partitions {
+        partition.current_leader_epoch = -1;
+    }
+    let mut follower = Session {
+        broker: leader.server.broker(),
+        replica_id: FOLLOWER,
+        id: 0,
+        epoch: -1,
+    };
+    assert_eq!(follower.send(request.clone()).await.with_records(), [1, 3]);
+    follower.epoch = -1;
+    assert_eq!(follower.send(request).await.with_records(), [3]);
+    assert!(!leader.has_damage(2));
 }

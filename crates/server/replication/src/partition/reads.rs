@@ -50,17 +50,12 @@ struct FetchEffects<L> {
 }
 
 impl Partition {
-    /// Returns whether `read` has records from an older segment, which no wait for `min_bytes`
-    /// could enlarge. A throttled follower gets no records, and so keeps waiting. Source: case F of
-    /// `DelayedFetch.tryComplete`.
+    /// Returns whether a read of `bytes` has records from an older segment, which no wait for
+    /// `min_bytes` could enlarge. A throttled follower gets no records, and so keeps waiting.
+    /// Source: case F of `DelayedFetch.tryComplete`.
     #[doc(hidden)]
-    pub fn has_backlog(
-        &self,
-        read: &ReadInfo,
-        fetch_offset: i64,
-        isolation: FetchIsolation,
-    ) -> bool {
-        !read.records.is_empty()
+    pub fn has_backlog(&self, bytes: usize, fetch_offset: i64, isolation: FetchIsolation) -> bool {
+        bytes > 0
             && self
                 .log()
                 .is_ok_and(|log| log.is_in_older_segment(fetch_offset, isolation))

@@ -70,7 +70,7 @@ pub(super) async fn complete_fetch(
         );
         registered = partitions.len();
 
-        *pass = read_partitions(broker, context, partitions, limits, false);
+        *pass = read_partitions(broker, context, partitions, limits, false, 0);
         let should_respond = add_remote_records(&mut reads, context, partitions, limits, pass);
         let wait_deadline = reads.wait_deadline().filter(|_| should_respond);
         if (should_respond && wait_deadline.is_none()) || is_timed_out {
@@ -156,5 +156,6 @@ fn add_remote_records(
         }
     }
 
+    pass.bytes = bytes;
     should_respond || (has_remote_records && !reads.is_reading())
 }

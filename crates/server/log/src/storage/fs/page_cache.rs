@@ -39,6 +39,8 @@ pub(in crate::storage) enum CacheMiss {
     Bytes(PathBuf, Range<u64>),
     ClosedFile,
     Unsupported,
+    /// A read that is only planned would have to load and verify this many bytes.
+    Unverified(usize),
 }
 
 thread_local! {
@@ -81,7 +83,7 @@ pub(in crate::storage) fn is_miss(error: &StorageError) -> bool {
 }
 
 #[cold]
-pub(super) fn fail_with(miss: CacheMiss) -> StorageError {
+pub(in crate::storage) fn fail_with(miss: CacheMiss) -> StorageError {
     LAST_MISS.set(Some(miss));
     StorageError::new("", ErrorKind::WouldBlock.into())
 }

@@ -4,6 +4,10 @@
 //! which loads and verifies the records, and the fetch reads again. The response thus never has
 //! offsets or leadership from before the wait.
 //!
+//! A fetch that may not be sent, because of `min_bytes` or a quota, only plans its reads: it learns
+//! their sizes from the batches' positions, and nothing is loaded or verified.
+//!
+//! Invariant: a planned read returns no records, so unverified ones cannot be sent.
 //! Invariant: the read after a load may wait, so a fetch makes progress however small the cache is.
 //! Invariant: the pool loads index pages without the segment's lock, which appends need too.
 //! Invariant: a slow read in the pool does not stall its directory, so cached traffic goes on.
@@ -31,15 +35,20 @@ const MAX_READ_AHEAD_BYTES: usize = 4 << 20;
 const UNUSED_LOAD_TIMEOUT_MS: u64 = 1000;
 
 thread_local! {
-    static IS_DEFERRING: Cell<bool> = const { Cell::new(false) };
+    /// Set within [`defer_cold_read`].
+    static PLAN_BELOW_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     static DEFERRED: Cell<Option<ColdRead>> = const { Cell::new(None) };
 }
 
-/// A read that needs the disk. Pass it to [`Log::start_load`].
+/// A read that needs the disk, or that was only planned. Pass it to [`Log::start_load`].
 #[derive(Clone, Copy)]
 pub struct ColdRead {
     params: ReadParams,
     isolation: FetchIsolation,
+    /// The size of the records if the read was only planned, and otherwise 0.
+    pub planned_bytes: usize,
+    /// Whether the read reaches the end of the log.
+    is_at_end: bool,
 }
 
 impl ColdRead {
@@ -54,6 +63,8 @@ impl ColdRead {
 /// A cold read in the pool. Keep it until the read has been repeated.
 pub struct Load {
     read: ColdRead,
+    /// The size limit of the load, which may be below that of `read`.
+    max_bytes: usize,
     /// The monotonic time when the load finished, and the number of bytes that it verified.
     result: watch::Receiver<Option<(u64, usize)>>,
     is_used: AtomicBool,
@@ -76,17 +87,21 @@ impl Load {
 pub(super) struct Loads(OnceLock<Box<Mutex<Vec<Arc<Load>>>>>);
 
 /// Runs `fetch`, in which [`Log::read`] returns no records instead of waiting for the disk. Also
-/// returns the read to which that happened.
+/// returns the read to which that happened. A read that would verify fewer than `plan_below_bytes`
+/// is only planned.
 #[inline]
-pub fn defer_cold_read<T>(fetch: impl FnOnce() -> T) -> (T, Option<ColdRead>) {
+pub fn defer_cold_read<T>(
+    plan_below_bytes: usize,
+    fetch: impl FnOnce() -> T,
+) -> (T, Option<ColdRead>) {
     struct Reset;
     impl Drop for Reset {
         #[inline]
         fn drop(&mut self) {
-            IS_DEFERRING.set(false);
+            PLAN_BELOW_BYTES.set(None);
         }
     }
-    IS_DEFERRING.set(true);
+    PLAN_BELOW_BYTES.set(Some(plan_below_bytes));
     let _reset = Reset;
     (fetch(), DEFERRED.take())
 }
@@ -117,13 +132,17 @@ impl Log {
         params: ReadParams,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        let (read, cold) = (
-            |params| self.read_with_params(params, isolation),
-            ColdRead { params, isolation },
-        );
-        if !IS_DEFERRING.get() || params.is_empty() {
+        let read = |params| self.read_with_params(params, isolation);
+        let Some(plan_below_bytes) = PLAN_BELOW_BYTES.get().filter(|_| !params.is_empty()) else {
             return read(params);
-        }
+        };
+
+        let mut cold = ColdRead {
+            params,
+            isolation,
+            planned_bytes: 0,
+            is_at_end: false,
+        };
         if let Some(load) = self
             .loads
             .0
@@ -134,12 +153,24 @@ impl Log {
                 load.is_used.store(true, Ordering::Relaxed);
                 return read(ReadParams {
                     verified_bytes,
+                    max_bytes: params.max_bytes.min(load.max_bytes.max(verified_bytes)),
                     ..params
                 });
             }
         } else {
-            match page_cache::attempt(MayWait::Never, || read(params)) {
+            let planned = ReadParams {
+                plan_below_bytes,
+                ..params
+            };
+            match page_cache::attempt(MayWait::Never, || read(planned)) {
                 Ok(result) => return result,
+                Err(CacheMiss::Unverified(bytes)) => cold.planned_bytes = bytes,
+                Err(CacheMiss::Bytes(path, bytes)) => {
+                    let active = self.active();
+                    cold.is_at_end = path == active.path()
+                        && active.size_bytes().saturating_sub(bytes.start)
+                            <= params.max_bytes as u64;
+                }
                 // Where the system cannot tell, assume that only the active segment is cached.
                 Err(CacheMiss::Unsupported)
                     if params.fetch_offset >= self.active().base_offset() =>
@@ -169,9 +200,10 @@ impl Log {
         loads.iter().find(|load| load.read.covers(read)).cloned()
     }
 
-    /// Has the pool load and verify the records of `read`, unless it already does.
+    /// Has the pool load and verify up to `max_bytes` of the records of `read`, but at least one
+    /// batch, unless it already does.
     #[doc(hidden)]
-    pub fn start_load(self: Arc<Log>, mut read: ColdRead) -> Arc<Load> {
+    pub fn start_load(self: Arc<Log>, mut read: ColdRead, max_bytes: usize) -> Arc<Load> {
         let mut loads = self.loads.0.get_or_init(Box::default).lock();
         if let Some(load) = self.find_load(&mut loads, &read) {
             return load;
@@ -181,28 +213,37 @@ impl Log {
         let (sender, result) = watch::channel(None);
         let load = Arc::new(Load {
             read,
+            max_bytes,
             result,
             is_used: AtomicBool::new(false),
         });
         loads.push(Arc::clone(&load));
         drop(loads);
-        self.dir_health.read_pool.clone().submit(Box::new(move || {
-            // The repeated read reports any error.
-            let records = read_in_pool(|| self.read_with_params(read.params, read.isolation))
-                .map(|info| info.records)
-                .unwrap_or_default();
-            sender.send_replace(Some((self.clock.monotonic_ms(), records.len())));
-            // Read ahead while the response is sent, unless other reads keep the disk busy.
-            if let Records::File(slice) = records
-                && !self.dir_health.read_pool.has_backlog()
-            {
-                let end = slice.position + slice.len as u64;
-                page_cache::load(
-                    &slice.file,
-                    end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64,
-                );
-            }
-        }));
+        read.params.max_bytes = max_bytes;
+
+        // XFS reports cached pages as missing during a write, so a reader at the end of the log can
+        // get here too. It must not wait behind replays.
+        let pool = self.dir_health.read_pool.clone();
+        pool.submit_with_priority(
+            read.is_at_end,
+            Box::new(move || {
+                // The repeated read reports any error.
+                let records = read_in_pool(|| self.read_with_params(read.params, read.isolation))
+                    .map(|info| info.records)
+                    .unwrap_or_default();
+                sender.send_replace(Some((self.clock.monotonic_ms(), records.len())));
+                // Read ahead while the response is sent, unless other reads keep the disk busy.
+                if let Records::File(slice) = records
+                    && !self.dir_health.read_pool.has_backlog()
+                {
+                    let end = slice.position + slice.len as u64;
+                    page_cache::load(
+                        &slice.file,
+                        end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64,
+                    );
+                }
+            }),
+        );
         load
     }
 
@@ -255,14 +296,14 @@ mod tests {
             log.read(1, 1000, true, FetchIsolation::HighWatermark)
                 .expect("read")
         };
-        let (info, cold) = defer_cold_read(read);
+        let (info, cold) = defer_cold_read(0, read);
         assert!(info.records.is_empty() && info.high_watermark == 20 && log.is_online());
-        let loads = [(); 2].map(|()| Arc::clone(&log).start_load(cold.expect("deferred")));
+        let loads = [(); 2].map(|()| Arc::clone(&log).start_load(cold.expect("deferred"), 1000));
         assert!(Arc::ptr_eq(&loads[0], &loads[1]));
         loads[0].finished().await;
         // Even another miss does not defer the read again.
         log.all_segments()[0].release_files().expect("closed");
-        let (info, cold) = defer_cold_read(read);
+        let (info, cold) = defer_cold_read(0, read);
         assert!(cold.is_none() && !info.records.is_empty());
         assert_eq!(bytes_of(&info.records), bytes_of(&read().records));
     }
@@ -272,12 +313,65 @@ mod tests {
         let fixture = fixture();
         let log = cold_log(&fixture);
         fs::faults::flip_bit(log.all_segments()[0].path(), 70, 0);
-        let read = || defer_cold_read(|| log.read(0, 1000, true, FetchIsolation::HighWatermark));
+        let read = || defer_cold_read(0, || log.read(0, 1000, true, FetchIsolation::HighWatermark));
         Arc::clone(&log)
-            .start_load(read().1.expect("deferred"))
+            .start_load(read().1.expect("deferred"), 1000)
             .finished()
             .await;
         assert!(matches!(read().0, Err(ReadError::Storage(error)) if error.is_damage()));
+    }
+
+    #[tokio::test]
+    async fn a_read_returns_no_more_than_its_load_has_verified() {
+        let fixture = fixture();
+        let log = cold_log(&fixture);
+        let batch_bytes = plain_batch(START_MS, &["a value"]).len();
+        let read = || {
+            defer_cold_read(0, || {
+                log.read(0, 1000, false, FetchIsolation::HighWatermark)
+                    .expect("read")
+            })
+        };
+
+        for (max_bytes, expected) in [(2 * batch_bytes, 2 * batch_bytes), (1, batch_bytes)] {
+            log.all_segments()[0].release_files().expect("closed");
+            log.loads
+                .0
+                .get()
+                .into_iter()
+                .for_each(|loads| loads.lock().clear());
+
+            let load = Arc::clone(&log).start_load(read().1.expect("deferred"), max_bytes);
+            load.finished().await;
+            assert_eq!(read().0.records.len(), expected);
+        }
+    }
+
+    #[test]
+    fn a_planned_read_has_a_size_and_verifies_nothing() {
+        let fixture = fixture();
+        let log = fixture.open();
+        let batch = plain_batch(START_MS, &["a value"]);
+        let planned = |plan_below_bytes| {
+            let read = || log.read(0, 1000, true, FetchIsolation::HighWatermark);
+            let (info, cold) = defer_cold_read(plan_below_bytes, read);
+            (
+                info.map(|info| info.records.len()).ok(),
+                cold.map_or(0, |cold| cold.planned_bytes),
+            )
+        };
+
+        produce(&log, &batch);
+        assert_eq!(planned(usize::MAX), (Some(batch.len()), 0), "it is recent");
+
+        log.age();
+        log.age();
+        assert_eq!(planned(batch.len()), (Some(batch.len()), 0));
+
+        fs::faults::flip_bit(log.active().path(), 70, 0);
+        assert_eq!(planned(batch.len() + 1), (Some(0), batch.len()));
+        assert!(!log.has_damage());
+        assert_eq!(planned(0), (None, 0));
     }
 
     #[tokio::test]

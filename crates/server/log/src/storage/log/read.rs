@@ -18,7 +18,7 @@ use ottla_wire::protocol::records::Records;
 use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::fs::page_cache::{self, MayWait};
+use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
 use crate::storage::segment::{BatchPosition, Boundary, Segment};
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{damage, fs};
@@ -85,6 +85,8 @@ pub(super) struct ReadParams {
     pub(super) verified_bytes: usize,
     /// Whether to apply the rules of [`crate::storage::empty_batches`].
     pub(super) is_consumer: bool,
+    /// If fewer bytes than this need verification, the read fails with their number instead.
+    pub(super) plan_below_bytes: usize,
 }
 
 impl ReadParams {
@@ -97,6 +99,7 @@ impl ReadParams {
             trusts_fresh,
             verified_bytes: 0,
             is_consumer: false,
+            plan_below_bytes: 0,
         }
     }
 
@@ -327,6 +330,7 @@ impl Log {
             trusts_fresh,
             mut verified_bytes,
             is_consumer,
+            ..
         } = params;
 
         let mut candidate = self.floor_segment(fetch_offset);
@@ -365,6 +369,10 @@ impl Log {
                 && base_offset == active_base_offset
                 && segment.is_recently_written(start.position);
             let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
+            let needs_verification = !is_trusted && !info.first_entry_incomplete;
+            if needs_verification && len < params.plan_below_bytes {
+                return Err(page_cache::fail_with(CacheMiss::Unverified(len)));
+            }
 
             // A request thread must not wait for the disk. A cache miss fails this read, and the
             // read pool repeats it.
@@ -382,7 +390,7 @@ impl Log {
             } else {
                 MayWait::Always
             };
-            if !is_trusted && !info.first_entry_incomplete {
+            if needs_verification {
                 len = page_cache::with_mode(mode, || {
                     verified_length(&segment, start, fetch_offset, len)
                 })?;
