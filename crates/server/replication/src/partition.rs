@@ -27,8 +27,9 @@ mod state_lock;
 mod syncs;
 mod tiering;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
@@ -113,6 +114,10 @@ pub struct Partition<L = Log> {
     /// Set while the replica must stay out of the ISR, because its disk is full or unresponsive.
     #[doc(hidden)]
     pub is_withdrawn: AtomicBool,
+    /// The offset after the last record whose producer did not wait for the followers.
+    unawaited_end_offset: AtomicI64,
+    /// The leader epoch and offset of each follower's last fetch during a stall.
+    stalled_fetches: Mutex<BTreeMap<i32, (i32, i64)>>,
     /// The size limit for a decompressed message, or 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
@@ -180,6 +185,8 @@ impl<L: ReplicaLog> Partition<L> {
             reserves_disk: AtomicBool::new(false),
             is_deposed: AtomicBool::new(false),
             is_withdrawn: AtomicBool::new(false),
+            unawaited_end_offset: AtomicI64::new(0),
+            stalled_fetches: Mutex::default(),
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
@@ -261,8 +268,7 @@ impl<L: ReplicaLog> Partition<L> {
         since_epoch: i32,
         append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        self.check_not_deposed()
-            .map_err(PartitionAppendError::Refused)?;
+        self.check_may_acknowledge(required_acks)?;
 
         // Hold the read lock during the append, so that the leader epoch cannot change midway.
         let state = self.state();
@@ -294,9 +300,13 @@ impl<L: ReplicaLog> Partition<L> {
         }
         let appended = appended?;
 
+        if has_followers && required_acks != -1 {
+            self.unawaited_end_offset
+                .fetch_max(appended.last_offset + 1, Ordering::AcqRel);
+        }
+
         // Check again: if the write hung, the leadership may have been handed over meanwhile.
-        self.check_not_deposed()
-            .map_err(PartitionAppendError::Refused)?;
+        self.check_may_acknowledge(required_acks)?;
 
         if has_followers {
             self.mark_for_isr_check();
@@ -306,6 +316,19 @@ impl<L: ReplicaLog> Partition<L> {
             self.waiters.wake_all();
         }
         Ok(appended)
+    }
+
+    /// Fails if another broker leads. With `acks=1`, also fails during a hand-over, which could
+    /// lose the records.
+    #[inline]
+    fn check_may_acknowledge(&self, required_acks: i16) -> Result<(), PartitionAppendError> {
+        let is_leaving = required_acks == 1 && self.is_withdrawn.load(Ordering::Acquire);
+        if is_leaving || self.check_not_deposed().is_err() {
+            return Err(PartitionAppendError::Refused(
+                ErrorCode::NotLeaderOrFollower,
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the effective `min.insync.replicas`, or `None` if this broker is not the leader.

@@ -881,7 +881,9 @@ fn read_as_follower(
     mut is_first: bool,
     throttled_bytes: &mut usize,
 ) -> Result<FetchOutcome, ErrorCode> {
-    partition.check_disk()?;
+    if partition.is_stalled() {
+        return partition.fetch_as_follower_while_stalled(params, follower.replica_id);
+    }
 
     let host = broker.replicas.host();
     let throttle = &host.leader_throttle;

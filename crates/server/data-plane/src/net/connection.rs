@@ -13,7 +13,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_control_plane::authentication::ListenerSecurity;
-use ottla_control_plane::config::BrokerConfig;
 use ottla_security::transport::Transport;
 use ottla_server_common::request_context::Peer;
 use ottla_server_common::tasks::is_stopping;
@@ -86,12 +85,11 @@ pub(crate) async fn serve_secured(
     let mut shutdown = dispatcher.role.shutdown_signal();
 
     let serving = async move {
-        // If one of several disks stalls, the broker closes its followers' connections through a
-        // duplicate of each socket. The duplicate must be made before TLS wraps the socket.
-        let may_be_follower = |config: Arc<BrokerConfig>| {
-            config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name
-        };
-        let handle = if may_be_follower(dispatcher.role.node().config()) {
+        // If a disk stalls, the broker closes its followers' connections through a duplicate of
+        // each socket. The duplicate must be made before TLS wraps the socket.
+        let may_be_follower =
+            dispatcher.role.node().config().inter_broker_listener_name == *peer.listener_name;
+        let handle = if may_be_follower {
             SocketHandle::duplicate_socket(&stream)
         } else {
             SocketHandle::None

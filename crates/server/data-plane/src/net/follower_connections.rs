@@ -2,7 +2,8 @@
 //!
 //! A follower fetches partitions from all disks in one request. If one disk hangs, the follower
 //! would replicate nothing for `replica.socket.timeout.ms` and drop out of the ISR on healthy disks
-//! too. After reconnecting it gets errors only for the stalled disk.
+//! too. After reconnecting it gets errors only for the stalled disk, or the cached records that a
+//! hand-over would lose.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Weak};
@@ -10,7 +11,7 @@ use std::sync::{Arc, Weak};
 use ottla_log::storage::fs::is_reserved;
 use ottla_wire::internal::sync::Mutex;
 
-/// The connections over which followers fetch from a broker with several log directories.
+/// The connections over which followers fetch from this broker.
 #[derive(Default)]
 pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
 

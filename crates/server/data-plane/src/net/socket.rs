@@ -234,7 +234,7 @@ impl Socket {
         }
     }
 
-    /// Registers a follower's socket, to be closed if one of several disks stalls.
+    /// Registers a follower's socket, to be closed if a disk stalls.
     #[inline]
     pub(super) fn register_if_follower(
         &mut self,
@@ -252,9 +252,7 @@ impl Socket {
 
     fn register_follower(&mut self, node: &Node) {
         let handle = match &self.stream {
-            Transport::Plain(stream) if node.config().log_dirs.len() > 1 => {
-                SocketHandle::duplicate_socket(stream)
-            }
+            Transport::Plain(stream) => SocketHandle::duplicate_socket(stream),
             _ => std::mem::take(&mut self.handle),
         };
         self.handle = node.follower_connections.list(handle);

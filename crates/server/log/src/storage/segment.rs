@@ -303,6 +303,10 @@ impl Segment {
         self.inner.lock()
     }
 
+    pub(super) fn is_locked(&self) -> bool {
+        self.inner.try_lock().is_none()
+    }
+
     pub(super) fn base_offset(&self) -> i64 {
         self.base_offset
     }

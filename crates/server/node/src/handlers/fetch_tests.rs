@@ -10,10 +10,10 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::metadata::record::MetadataRecord;
-use ottla_log::storage::log::AppendOrigin;
+use ottla_log::storage::log::{AppendOrigin, FetchIsolation};
 use ottla_replication::follower::EpochEnd;
 use ottla_replication::leader_session::INTERRUPT_FETCH_EPOCH;
-use ottla_replication::partition::Partition;
+use ottla_replication::partition::{FetchOutcome, FetchParams, Partition};
 use ottla_server_common::request_context::{ListenerKind, Principal, RequestContext, Waited};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::uuid::Uuid;
@@ -101,13 +101,22 @@ impl Leader {
     }
 
     fn append(&self, index: i32) {
+        self.append_with_acks(index, 1).expect("appended");
+    }
+
+    fn append_with_acks(&self, index: i32, acks: i16) -> Result<(), ErrorCode> {
         let mut batch = BatchBuilder::new(Compression::None);
         batch
             .append(1, None, Some(b"value"), &[])
             .expect("a small record");
         self.partition(index)
-            .append_as_leader(&batch.finish().expect("a batch"), AppendOrigin::Client, 1)
-            .expect("appended");
+            .append_as_leader(
+                &batch.finish().expect("a batch"),
+                AppendOrigin::Client,
+                acks,
+            )
+            .map(drop)
+            .map_err(|error| error.error_code())
     }
 
     /// Makes reads verify the partition's records.
@@ -674,4 +683,49 @@ async fn records_that_the_replication_throttle_withholds_are_not_verified() {
     follower.epoch = -1;
     assert_eq!(follower.send(request).await.with_records(), [3]);
     assert!(!leader.has_damage(2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hand_over_waits_only_for_records_that_were_acknowledged_without_the_followers() {
+    let leader = Leader::start().await;
+    let partition = leader.partition(0);
+    let would_lose_records = || {
+        let log = partition.log().expect("its log");
+        partition.would_lose_records(&log, &partition.registration())
+    };
+    let stalled_fetch_has_records = |fetch_offset| {
+        let params = FetchParams {
+            fetch_offset,
+            current_leader_epoch: 0,
+            last_fetched_epoch: -1,
+            max_bytes: 1000,
+            min_one_message: true,
+            isolation: FetchIsolation::LogEnd,
+        };
+        let outcome = partition.fetch_as_follower_while_stalled(&params, FOLLOWER);
+        outcome.map(|it| matches!(it, FetchOutcome::Data(info) if !info.records.is_empty()))
+    };
+
+    leader.append_with_acks(0, -1).expect("appended");
+    assert!(!would_lose_records());
+    assert_eq!(
+        stalled_fetch_has_records(0),
+        Err(ErrorCode::KafkaStorageError)
+    );
+
+    leader.append_with_acks(0, 1).expect("appended");
+    assert_eq!(stalled_fetch_has_records(1), Ok(true));
+    assert!(would_lose_records());
+    assert_eq!(stalled_fetch_has_records(2), Ok(false));
+    assert!(!would_lose_records());
+
+    // No such record is added once the hand-over has begun.
+    partition
+        .is_withdrawn
+        .store(true, std::sync::atomic::Ordering::Release);
+    assert_eq!(
+        leader.append_with_acks(0, 1),
+        Err(ErrorCode::NotLeaderOrFollower)
+    );
+    assert!(!would_lose_records());
 }

@@ -1,9 +1,11 @@
 //! Serves client and follower fetches from a partition. Source: `Partition.fetchRecords`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::image::PartitionRegistration;
 use ottla_log::storage::errors::{ReadError, StorageError};
-use ottla_log::storage::log::{FetchIsolation, ReadInfo};
+use ottla_log::storage::log::{FetchIsolation, Log, ReadInfo};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Partition;
@@ -59,6 +61,62 @@ impl Partition {
             && self
                 .log()
                 .is_ok_and(|log| log.is_in_older_segment(fetch_offset, isolation))
+    }
+
+    /// Serves an in-sync follower from the page cache during a stall, if a hand-over could
+    /// otherwise lose records. It takes no lock that the disk may hold, so the high watermark
+    /// does not advance.
+    #[doc(hidden)]
+    #[cold]
+    pub fn fetch_as_follower_while_stalled(
+        &self,
+        params: &FetchParams,
+        replica_id: i32,
+    ) -> Result<FetchOutcome, ErrorCode> {
+        self.check_not_deposed()?;
+
+        let epoch = params.current_leader_epoch;
+        let log = self
+            .state
+            .try_read()
+            .filter(|state| state.registration.leader_epoch == epoch)
+            .filter(|state| state.registration.isr.contains(&replica_id))
+            .and_then(|state| state.leader_log(self.host.broker_id).ok().cloned())
+            .filter(|log| self.end_of_records_at_risk(log).is_some())
+            .filter(|log| log.is_online() && !log.has_locked_indexes())
+            .ok_or(ErrorCode::KafkaStorageError)?;
+
+        let outcome = self.read(&log, params, Log::read)?;
+        if let FetchOutcome::Data(_) = outcome {
+            self.stalled_fetches
+                .lock()
+                .insert(replica_id, (epoch, params.fetch_offset));
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether this leader has taken records with `acks=1` or `acks=0` that an in-sync
+    /// follower lacks. The controller may elect any of them.
+    #[doc(hidden)]
+    pub fn would_lose_records(&self, log: &Log, registration: &PartitionRegistration) -> bool {
+        let Some(end_offset) = self.end_of_records_at_risk(log) else {
+            return false;
+        };
+
+        let (own_id, fetches) = (self.host.broker_id, self.stalled_fetches.lock());
+        let needed = (registration.leader_epoch, end_offset);
+        let lacks_records = |id: &i32| *id != own_id && fetches.get(id) < Some(&needed);
+        registration.leader == own_id && registration.isr.iter().any(lacks_records)
+    }
+
+    /// Returns the end of the uncommitted records whose producers did not wait for the followers.
+    fn end_of_records_at_risk(&self, log: &Log) -> Option<i64> {
+        // The log may have been truncated since this broker last led.
+        let end_offset = self
+            .unawaited_end_offset
+            .load(Ordering::Acquire)
+            .min(log.log_end_offset());
+        (end_offset > log.high_watermark()).then_some(end_offset)
     }
 }
 

@@ -137,6 +137,25 @@ impl Log {
             return read(params);
         };
 
+        let without_records = || {
+            read(ReadParams {
+                max_bytes: 0,
+                min_one_message: false,
+                ..params
+            })
+        };
+
+        // A stalled disk cannot load anything for a follower. Verifying the records shows that they
+        // are cached, so that sending them does not wait either.
+        if isolation == FetchIsolation::LogEnd && self.dir_health.may_block() {
+            let verified = ReadParams {
+                trusts_fresh: false,
+                ..params
+            };
+            return page_cache::attempt(MayWait::Never, || read(verified))
+                .unwrap_or_else(|_| without_records());
+        }
+
         let mut cold = ColdRead {
             params,
             isolation,
@@ -180,12 +199,13 @@ impl Log {
                 Err(_) => {}
             }
         }
-        read(ReadParams {
-            max_bytes: 0,
-            min_one_message: false,
-            ..params
-        })
-        .inspect(|_| DEFERRED.set(Some(cold)))
+        without_records().inspect(|_| DEFERRED.set(Some(cold)))
+    }
+
+    /// Returns whether a read could wait for a lock, which a stalled disk may never release.
+    #[doc(hidden)]
+    pub fn has_locked_indexes(&self) -> bool {
+        self.epochs.try_lock().is_none() || self.segments().values().any(|it| it.is_locked())
     }
 
     fn find_load(&self, loads: &mut Vec<Arc<Load>>, read: &ColdRead) -> Option<Arc<Load>> {
@@ -372,6 +392,41 @@ mod tests {
         assert_eq!(planned(batch.len() + 1), (Some(0), batch.len()));
         assert!(!log.has_damage());
         assert_eq!(planned(0), (None, 0));
+    }
+
+    #[test]
+    fn a_stalled_disk_serves_a_follower_only_from_the_cache() {
+        // A file system in memory cannot tell what is cached.
+        let fixture = Fixture {
+            dir: tempfile::tempdir().expect("temporary directory"),
+            ..fixture()
+        };
+        let log = cold_log(&fixture);
+        let read = || {
+            log.read(0, 1000, true, FetchIsolation::LogEnd)
+                .expect("read")
+        };
+        let read_while_stalled = || {
+            log.dir_health.set_stall(true, 0);
+            let (info, cold) = defer_cold_read(0, read);
+            log.dir_health.set_stall(false, 0);
+            assert!(cold.is_none());
+            info.records.len()
+        };
+
+        assert_eq!(read_while_stalled(), 0, "the file is closed");
+
+        let cached_bytes = read().records.len();
+        let file = log.all_segments()[0].file().expect("open");
+        let knows_cache = page_cache::read_cached(&file, &mut [0], 0).is_ok();
+        assert_eq!(
+            read_while_stalled(),
+            if knows_cache { cached_bytes } else { 0 }
+        );
+
+        assert!(!log.has_locked_indexes());
+        let _epochs = log.epochs();
+        assert!(log.has_locked_indexes());
     }
 
     #[tokio::test]
