@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::cold_reads::{Load, defer_cold_read};
+use ottla_log::internal::cold_reads::{Load, ReadScope, defer_cold_read};
 use ottla_replication::partition::Partition;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -54,12 +54,12 @@ impl ColdReads {
     pub(crate) fn read<T>(
         &mut self,
         partition: &Partition,
-        plan_below_bytes: usize,
+        scope: ReadScope,
         response_bytes: usize,
         max_bytes: usize,
         fetch: impl FnOnce() -> T,
     ) -> T {
-        let (result, cold) = defer_cold_read(plan_below_bytes, fetch);
+        let (result, cold) = defer_cold_read(scope, fetch);
         let Some(cold) = cold else { return result };
         self.planned_bytes += cold.planned_bytes;
 
@@ -162,7 +162,7 @@ mod tests {
             let partition = cold_partition(dir.path(), index);
             let log = partition.log().expect("online");
             let read = || log.read(0, MIN_LOAD_BYTES, true, FetchIsolation::LogEnd);
-            cold.read(&partition, 0, 0, MIN_LOAD_BYTES, read)
+            cold.read(&partition, ReadScope::default(), 0, MIN_LOAD_BYTES, read)
                 .expect("read");
         }
 

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ottla_log::internal::cold_reads::ReadScope;
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::leader::{FollowerFetch, Reader};
@@ -669,9 +670,12 @@ pub fn read_partitions(
 
         // After one planned read the pass is repeated, so it need not verify anything else.
         let planned_before = pass.cold.planned_bytes;
-        let missing_bytes = match planned_before {
-            0 => plan_below_bytes.saturating_sub(pass.available_bytes),
-            _ => usize::MAX,
+        let scope = ReadScope {
+            plan_below_bytes: match planned_before {
+                0 => plan_below_bytes.saturating_sub(pass.available_bytes),
+                _ => usize::MAX,
+            },
+            last_offset: None,
         };
 
         let outcome = partition
@@ -692,12 +696,8 @@ pub fn read_partitions(
                 let params =
                     fetch_params(wanted, limits, pass.bytes + planned_before + reserved_bytes);
 
-                pass.cold.read(
-                    partition,
-                    missing_bytes,
-                    pass.bytes,
-                    params.max_bytes,
-                    || {
+                pass.cold
+                    .read(partition, scope, pass.bytes, params.max_bytes, || {
                         let Some((replica_id, broker_epoch)) = limits.follower else {
                             return read_as_client_or_peer(partition, &params, limits);
                         };
@@ -714,8 +714,7 @@ pub fn read_partitions(
                             is_first,
                             &mut pass.throttled_bytes,
                         )
-                    },
-                )
+                    })
             });
 
         let data = match outcome {

@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_log::internal::cold_reads::ReadScope;
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::partition::{FetchOutcome, FetchParams};
 use ottla_replication::waiters::Waiter;
@@ -214,13 +215,15 @@ impl PendingFetch<'_> {
             if let State::Active(partition) = &loaded.lock().state
                 && partition.can_acquire(&settings)
             {
-                offsets.push((at, partition.next_fetch_offset()));
+                let fetch_offset = partition.next_fetch_offset();
+                let bound = partition.acquire_bound(fetch_offset, self.fetch.max_records);
+                offsets.push((at, fetch_offset, bound));
             }
         }
         let max_bytes = (self.fetch.max_bytes / offsets.len().max(1)).max(1);
         let mut bytes = 0;
         let mut candidates = Vec::with_capacity(offsets.len());
-        for (at, fetch_offset) in offsets {
+        for (at, fetch_offset, bound) in offsets {
             let Ok(loaded) = &self.partitions[at].1 else {
                 continue;
             };
@@ -233,7 +236,12 @@ impl PendingFetch<'_> {
                 min_one_message,
                 isolation,
             };
-            let mut read = cold.read(&loaded.partition, 0, bytes, max_bytes, || {
+            // Records that cannot be acquired are needed only to count towards `min_bytes`.
+            let scope = ReadScope {
+                plan_below_bytes: 0,
+                last_offset: (self.fetch.min_bytes <= 1).then_some(bound),
+            };
+            let mut read = cold.read(&loaded.partition, scope, bytes, max_bytes, || {
                 Self::read(loaded, &params)
             });
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));

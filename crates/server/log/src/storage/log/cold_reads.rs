@@ -36,8 +36,18 @@ const UNUSED_LOAD_TIMEOUT_MS: u64 = 1000;
 
 thread_local! {
     /// Set within [`defer_cold_read`].
-    static PLAN_BELOW_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
+    static SCOPE: Cell<Option<ReadScope>> = const { Cell::new(None) };
     static DEFERRED: Cell<Option<ColdRead>> = const { Cell::new(None) };
+}
+
+/// What a fetch knows about the records that it will send. Recently written records need no
+/// verification, so a read returns those regardless.
+#[derive(Clone, Copy, Default)]
+pub struct ReadScope {
+    /// A read of fewer bytes is only planned.
+    pub plan_below_bytes: usize,
+    /// The fetch sends no batch after the one with this offset.
+    pub last_offset: Option<i64>,
 }
 
 /// A read that needs the disk, or that was only planned. Pass it to [`Log::start_load`].
@@ -55,6 +65,7 @@ impl ColdRead {
     fn covers(&self, other: &ColdRead) -> bool {
         (self.params.fetch_offset, self.isolation) == (other.params.fetch_offset, other.isolation)
             && self.params.is_consumer == other.params.is_consumer
+            && self.params.last_offset == other.params.last_offset
             && self.params.max_bytes >= other.params.max_bytes
             && (self.params.min_one_message || !other.params.min_one_message)
     }
@@ -87,21 +98,17 @@ impl Load {
 pub(super) struct Loads(OnceLock<Box<Mutex<Vec<Arc<Load>>>>>);
 
 /// Runs `fetch`, in which [`Log::read`] returns no records instead of waiting for the disk. Also
-/// returns the read to which that happened. A read that would verify fewer than `plan_below_bytes`
-/// is only planned.
+/// returns the read to which that happened.
 #[inline]
-pub fn defer_cold_read<T>(
-    plan_below_bytes: usize,
-    fetch: impl FnOnce() -> T,
-) -> (T, Option<ColdRead>) {
+pub fn defer_cold_read<T>(scope: ReadScope, fetch: impl FnOnce() -> T) -> (T, Option<ColdRead>) {
     struct Reset;
     impl Drop for Reset {
         #[inline]
         fn drop(&mut self) {
-            PLAN_BELOW_BYTES.set(None);
+            SCOPE.set(None);
         }
     }
-    PLAN_BELOW_BYTES.set(Some(plan_below_bytes));
+    SCOPE.set(Some(scope));
     let _reset = Reset;
     (fetch(), DEFERRED.take())
 }
@@ -129,13 +136,14 @@ impl Log {
     #[inline]
     pub(super) fn read_or_defer(
         &self,
-        params: ReadParams,
+        mut params: ReadParams,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
         let read = |params| self.read_with_params(params, isolation);
-        let Some(plan_below_bytes) = PLAN_BELOW_BYTES.get().filter(|_| !params.is_empty()) else {
+        let Some(scope) = SCOPE.get().filter(|_| !params.is_empty()) else {
             return read(params);
         };
+        params.last_offset = scope.last_offset;
 
         let without_records = || {
             read(ReadParams {
@@ -178,7 +186,7 @@ impl Log {
             }
         } else {
             let planned = ReadParams {
-                plan_below_bytes,
+                plan_below_bytes: scope.plan_below_bytes,
                 ..params
             };
             match page_cache::attempt(MayWait::Never, || read(planned)) {
@@ -316,14 +324,14 @@ mod tests {
             log.read(1, 1000, true, FetchIsolation::HighWatermark)
                 .expect("read")
         };
-        let (info, cold) = defer_cold_read(0, read);
+        let (info, cold) = defer_cold_read(ReadScope::default(), read);
         assert!(info.records.is_empty() && info.high_watermark == 20 && log.is_online());
         let loads = [(); 2].map(|()| Arc::clone(&log).start_load(cold.expect("deferred"), 1000));
         assert!(Arc::ptr_eq(&loads[0], &loads[1]));
         loads[0].finished().await;
         // Even another miss does not defer the read again.
         log.all_segments()[0].release_files().expect("closed");
-        let (info, cold) = defer_cold_read(0, read);
+        let (info, cold) = defer_cold_read(ReadScope::default(), read);
         assert!(cold.is_none() && !info.records.is_empty());
         assert_eq!(bytes_of(&info.records), bytes_of(&read().records));
     }
@@ -333,7 +341,11 @@ mod tests {
         let fixture = fixture();
         let log = cold_log(&fixture);
         fs::faults::flip_bit(log.all_segments()[0].path(), 70, 0);
-        let read = || defer_cold_read(0, || log.read(0, 1000, true, FetchIsolation::HighWatermark));
+        let read = || {
+            defer_cold_read(ReadScope::default(), || {
+                log.read(0, 1000, true, FetchIsolation::HighWatermark)
+            })
+        };
         Arc::clone(&log)
             .start_load(read().1.expect("deferred"), 1000)
             .finished()
@@ -347,7 +359,7 @@ mod tests {
         let log = cold_log(&fixture);
         let batch_bytes = plain_batch(START_MS, &["a value"]).len();
         let read = || {
-            defer_cold_read(0, || {
+            defer_cold_read(ReadScope::default(), || {
                 log.read(0, 1000, false, FetchIsolation::HighWatermark)
                     .expect("read")
             })
@@ -374,7 +386,11 @@ mod tests {
         let batch = plain_batch(START_MS, &["a value"]);
         let planned = |plan_below_bytes| {
             let read = || log.read(0, 1000, true, FetchIsolation::HighWatermark);
-            let (info, cold) = defer_cold_read(plan_below_bytes, read);
+            let scope = ReadScope {
+                plan_below_bytes,
+                last_offset: None,
+            };
+            let (info, cold) = defer_cold_read(scope, read);
             (
                 info.map(|info| info.records.len()).ok(),
                 cold.map_or(0, |cold| cold.planned_bytes),
@@ -408,7 +424,7 @@ mod tests {
         };
         let read_while_stalled = || {
             log.dir_health.set_stall(true, 0);
-            let (info, cold) = defer_cold_read(0, read);
+            let (info, cold) = defer_cold_read(ReadScope::default(), read);
             log.dir_health.set_stall(false, 0);
             assert!(cold.is_none());
             info.records.len()
@@ -427,6 +443,24 @@ mod tests {
         assert!(!log.has_locked_indexes());
         let _epochs = log.epochs();
         assert!(log.has_locked_indexes());
+    }
+
+    #[tokio::test]
+    async fn a_read_ends_with_the_last_batch_that_the_fetch_can_send() {
+        let fixture = fixture();
+        let log = cold_log(&fixture);
+        let scope = ReadScope {
+            plan_below_bytes: 0,
+            last_offset: Some(1),
+        };
+        let read = || defer_cold_read(scope, || log.read(0, 1000, true, FetchIsolation::LogEnd));
+
+        let load = Arc::clone(&log).start_load(read().1.expect("deferred"), 1000);
+        load.finished().await;
+        assert_eq!(
+            read().0.expect("read").records.len(),
+            2 * plain_batch(START_MS, &["a value"]).len()
+        );
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
-use crate::storage::segment::{BatchPosition, Boundary, Segment};
+use crate::storage::segment::{BatchPosition, Boundary, OffsetLookup, Segment};
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{damage, fs};
 
@@ -87,6 +87,8 @@ pub(super) struct ReadParams {
     pub(super) is_consumer: bool,
     /// If fewer bytes than this need verification, the read fails with their number instead.
     pub(super) plan_below_bytes: usize,
+    /// The reader has no use for the batches after the one with this offset.
+    pub(super) last_offset: Option<i64>,
 }
 
 impl ReadParams {
@@ -100,6 +102,7 @@ impl ReadParams {
             verified_bytes: 0,
             is_consumer: false,
             plan_below_bytes: 0,
+            last_offset: None,
         }
     }
 
@@ -368,6 +371,14 @@ impl Log {
             let is_fresh = trusts_fresh
                 && base_offset == active_base_offset
                 && segment.is_recently_written(start.position);
+            if !is_fresh
+                && let Some(last_offset) = params.last_offset
+                && let OffsetLookup::Batch(last) = segment.find(last_offset, end)?
+            {
+                let bytes_before_last = last.position.saturating_sub(start.position) as usize;
+                len = len.min(bytes_before_last + last.size_bytes);
+            }
+
             let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
             let needs_verification = !is_trusted && !info.first_entry_incomplete;
             if needs_verification && len < params.plan_below_bytes {
