@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_log::internal::cold_reads::ReadScope;
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::partition::{FetchOutcome, FetchParams};
 use ottla_replication::waiters::Waiter;
@@ -126,7 +127,7 @@ impl PendingFetch<'_> {
             if failed.len() == self.partitions.len() {
                 return failed;
             }
-            let mut cold = ColdReads::default();
+            let mut cold = ColdReads::new(self.fetch.min_bytes);
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates
                 .iter()
@@ -183,7 +184,7 @@ impl PendingFetch<'_> {
         };
         loaded
             .partition
-            .has_backlog(read, candidate.fetch_offset, self.isolation)
+            .has_backlog(read.records.len(), candidate.fetch_offset, self.isolation)
     }
 
     fn failed(&self) -> Vec<FetchedPartition> {
@@ -214,17 +215,19 @@ impl PendingFetch<'_> {
             if let State::Active(partition) = &loaded.lock().state
                 && partition.can_acquire(&settings)
             {
-                offsets.push((at, partition.next_fetch_offset()));
+                let fetch_offset = partition.next_fetch_offset();
+                let bound = partition.acquire_bound(fetch_offset, self.fetch.max_records);
+                offsets.push((at, fetch_offset, bound));
             }
         }
         let max_bytes = (self.fetch.max_bytes / offsets.len().max(1)).max(1);
-        let mut has_records = false;
+        let mut bytes = 0;
         let mut candidates = Vec::with_capacity(offsets.len());
-        for (at, fetch_offset) in offsets {
+        for (at, fetch_offset, bound) in offsets {
             let Ok(loaded) = &self.partitions[at].1 else {
                 continue;
             };
-            let (min_one_message, isolation) = (!has_records, self.isolation);
+            let (min_one_message, isolation) = (bytes == 0, self.isolation);
             let params = FetchParams {
                 fetch_offset,
                 current_leader_epoch: -1,
@@ -233,7 +236,14 @@ impl PendingFetch<'_> {
                 min_one_message,
                 isolation,
             };
-            let mut read = cold.read(&loaded.partition, max_bytes, || Self::read(loaded, &params));
+            // Records that cannot be acquired are needed only to count towards `min_bytes`.
+            let scope = ReadScope {
+                plan_below_bytes: 0,
+                last_offset: (self.fetch.min_bytes <= 1).then_some(bound),
+            };
+            let mut read = cold.read(&loaded.partition, scope, bytes, max_bytes, || {
+                Self::read(loaded, &params)
+            });
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
             if is_remote && let Some(reads) = &self.shares.remote_reads {
                 let round = round.get_or_insert_with(|| {
@@ -248,7 +258,7 @@ impl PendingFetch<'_> {
                     },
                 );
             }
-            has_records |= read.as_ref().is_ok_and(|read| !read.records.is_empty());
+            bytes += read.as_ref().map_or(0, |read| read.records.len());
             candidates.push(Candidate {
                 at,
                 fetch_offset,

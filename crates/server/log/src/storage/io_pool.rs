@@ -1,22 +1,28 @@
 //! A bounded pool of threads that wait for one disk, so that request threads do not have to.
 //!
-//! Jobs start in the order of their submission. Threads start on demand and exit when idle.
+//! Jobs start in the order of their submission, unless one is urgent. Threads start on demand and
+//! exit when idle.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, PoisonError};
 use std::time::Duration;
 
 use ottla_wire::internal::sync::Mutex;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Four readers saturate a disk. More would lengthen its queue, in which the file system's journal
-/// waits too, and appends wait for the journal.
-pub(super) type ReadPool = IoPool<4>;
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
+/// Four readers saturate a small machine's disk. More would lengthen its queue, in which the file
+/// system's journal waits too, and appends wait for the journal. Larger machines have faster disks,
+/// and the readers also verify checksums.
+pub(super) type ReadPool = IoPool<4, 16>;
+
+/// A pool whose limit is one thread for every two cores, but between `MIN` and `MAX`.
 #[derive(Clone, Default)]
-pub(super) struct IoPool<const THREADS: usize>(Arc<(Mutex<State>, Condvar)>);
+pub(super) struct IoPool<const MIN: usize, const MAX: usize = MIN>(Arc<(Mutex<State>, Condvar)>);
 
 #[derive(Default)]
 struct State {
@@ -25,11 +31,19 @@ struct State {
     idle_threads: usize,
 }
 
-impl<const THREADS: usize> IoPool<THREADS> {
+impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
+    fn max_threads(cores: usize) -> usize {
+        (cores / 2).clamp(MIN, MAX)
+    }
+
     pub(super) fn submit(&self, job: Box<dyn FnOnce() + Send>) {
+        self.submit_with_priority(false, job);
+    }
+
+    pub(super) fn submit_with_priority(&self, is_urgent: bool, job: Box<dyn FnOnce() + Send>) {
         let (state, has_job) = &*self.0;
         let mut state = state.lock();
-        if state.jobs.len() >= state.idle_threads && state.threads < THREADS {
+        if state.jobs.len() >= state.idle_threads && state.threads < Self::max_threads(*CORES) {
             let pool = self.clone();
             state.threads += usize::from(
                 std::thread::Builder::new()
@@ -44,6 +58,7 @@ impl<const THREADS: usize> IoPool<THREADS> {
             return job();
         }
         state.jobs.push_back(job);
+        state.jobs.rotate_right(usize::from(is_urgent));
         drop(state);
         has_job.notify_one();
     }
@@ -86,7 +101,7 @@ impl<const THREADS: usize> IoPool<THREADS> {
     }
 }
 
-impl<const THREADS: usize> std::fmt::Debug for IoPool<THREADS> {
+impl<const MIN: usize, const MAX: usize> std::fmt::Debug for IoPool<MIN, MAX> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("IoPool").finish_non_exhaustive()
     }
@@ -97,6 +112,33 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[test]
+    fn only_the_read_pool_grows_with_the_cores() {
+        let cores = [1, 8, 16, 256];
+        assert_eq!(cores.map(ReadPool::max_threads), [4, 4, 8, 16]);
+        assert_eq!(cores.map(IoPool::<1>::max_threads), [1; 4]);
+    }
+
+    #[test]
+    fn an_urgent_job_overtakes_the_waiting_ones() {
+        let (pool, (sender, order)) = (IoPool::<1>::default(), mpsc::channel());
+        let (release, released) = mpsc::channel::<()>();
+        let started = sender.clone();
+        pool.submit(Box::new(move || {
+            started.send(0).expect("received");
+            let _ = released.recv();
+        }));
+        assert_eq!(order.recv(), Ok(0));
+
+        for number in 1..=3 {
+            let sender = sender.clone();
+            let job = move || sender.send(number).expect("received");
+            pool.submit_with_priority(number == 3, Box::new(job));
+        }
+        drop((release, sender));
+        assert_eq!(Vec::from_iter(order), [3, 1, 2]);
+    }
 
     #[test]
     fn blocked_jobs_take_a_bounded_number_of_threads_and_all_run_later() {
@@ -113,7 +155,7 @@ mod tests {
                 sender.send(()).expect("received");
             }));
         }
-        assert_eq!(pool.0.0.lock().threads, 4);
+        assert_eq!(pool.0.0.lock().threads, ReadPool::max_threads(*CORES));
         drop((hang, sender));
         assert_eq!(finished.iter().count(), 100);
     }

@@ -17,7 +17,8 @@
 //! 2. `writer`, which every change of the log holds. Only [`Log::lock_exclusively`] allows syncs.
 //! 3. `epoch_file`, then `unsynced_tail`, then `txn_indexes`. Each guards one small file.
 //! 4. `segments` (the map), then `epochs`, then `offsets` (plain numbers), all held briefly. Reads
-//!    take only these three, so they run in parallel with an append. `tier` comes after `offsets`.
+//!    take only these three, so they run in parallel with an append. `tier` comes after `offsets`,
+//!    and `segments_with_aborts` after `segments`.
 //! 5. A segment's `failed_sync`, held during a sync or writeback. Then its `inner`, which guards
 //!    its indexes.
 //!
@@ -31,6 +32,7 @@
 //! `flush_settings`, `small_files`, `swap`, `repair`, and for tiered topics `tier`, `upload`,
 //! `local_retention` and `continuation`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
@@ -193,6 +195,8 @@ pub struct Log {
     unsynced_tail: Mutex<UnsyncedTail>,
     /// Locked after `unsynced_tail` and before `segments`.
     txn_indexes: Mutex<TxnIndexList>,
+    /// The base offsets of all segments that may have aborted transactions.
+    segments_with_aborts: Mutex<BTreeSet<i64>>,
     cleaning: Cleaning,
     syncs: SyncTracker,
     loads: cold_reads::Loads,
@@ -320,6 +324,7 @@ impl Log {
             epochs: Mutex::new(loaded.epochs),
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
             txn_indexes: Mutex::new(loaded.txn_indexes),
+            segments_with_aborts: Mutex::default(),
             cleaning: Cleaning::default(),
             loads: cold_reads::Loads::default(),
             syncs: SyncTracker::new(&options.config, loaded.recovery_point),
@@ -342,6 +347,9 @@ impl Log {
             log.sync_records()?;
         }
         log.list_txn_indexes()?;
+        for segment in log.all_segments() {
+            log.note_aborts(&segment);
+        }
 
         // Close the files, because most of the thousands of logs loaded at startup stay idle.
         log.all_segments()

@@ -18,8 +18,8 @@ use ottla_wire::protocol::records::Records;
 use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::fs::page_cache::{self, MayWait};
-use crate::storage::segment::{BatchPosition, Boundary, Segment};
+use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
+use crate::storage::segment::{BatchPosition, Boundary, OffsetLookup, Segment};
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{damage, fs};
 
@@ -85,6 +85,10 @@ pub(super) struct ReadParams {
     pub(super) verified_bytes: usize,
     /// Whether to apply the rules of [`crate::storage::empty_batches`].
     pub(super) is_consumer: bool,
+    /// If fewer bytes than this need verification, the read fails with their number instead.
+    pub(super) plan_below_bytes: usize,
+    /// The reader has no use for the batches after the one with this offset.
+    pub(super) last_offset: Option<i64>,
 }
 
 impl ReadParams {
@@ -97,6 +101,8 @@ impl ReadParams {
             trusts_fresh,
             verified_bytes: 0,
             is_consumer: false,
+            plan_below_bytes: 0,
+            last_offset: None,
         }
     }
 
@@ -327,6 +333,7 @@ impl Log {
             trusts_fresh,
             mut verified_bytes,
             is_consumer,
+            ..
         } = params;
 
         let mut candidate = self.floor_segment(fetch_offset);
@@ -364,7 +371,19 @@ impl Log {
             let is_fresh = trusts_fresh
                 && base_offset == active_base_offset
                 && segment.is_recently_written(start.position);
+            if !is_fresh
+                && let Some(last_offset) = params.last_offset
+                && let OffsetLookup::Batch(last) = segment.find(last_offset, end)?
+            {
+                let bytes_before_last = last.position.saturating_sub(start.position) as usize;
+                len = len.min(bytes_before_last + last.size_bytes);
+            }
+
             let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
+            let needs_verification = !is_trusted && !info.first_entry_incomplete;
+            if needs_verification && len < params.plan_below_bytes {
+                return Err(page_cache::fail_with(CacheMiss::Unverified(len)));
+            }
 
             // A request thread must not wait for the disk. A cache miss fails this read, and the
             // read pool repeats it.
@@ -382,7 +401,7 @@ impl Log {
             } else {
                 MayWait::Always
             };
-            if !is_trusted && !info.first_entry_incomplete {
+            if needs_verification {
                 len = page_cache::with_mode(mode, || {
                     verified_length(&segment, start, fetch_offset, len)
                 })?;
@@ -447,7 +466,7 @@ impl Log {
             if segment.collect_aborted(from, to, &mut found)? {
                 break;
             }
-            candidate = self.higher_segment(segment.base_offset());
+            candidate = self.next_segment_with_aborts(segment.base_offset());
         }
 
         Ok(found
@@ -457,6 +476,31 @@ impl Log {
                 first_offset: txn.first_offset,
             })
             .collect())
+    }
+
+    /// Makes reads search `segment` if it has aborted transactions, or if damage may hide some.
+    /// Call this before readers can see the markers.
+    pub(super) fn note_aborts(&self, segment: &Segment) {
+        if segment.aborted_count() == 0 && !segment.is_damaged() {
+            return;
+        }
+
+        let segments = self.segments();
+        let mut with_aborts = self.segments_with_aborts.lock();
+        with_aborts.insert(segment.base_offset());
+
+        // Forget deleted segments once they are the majority, so that this is rarely a scan.
+        if with_aborts.len() > 2 * segments.len() {
+            with_aborts.retain(|base_offset| segments.contains_key(base_offset));
+        }
+    }
+
+    pub(super) fn next_segment_with_aborts(&self, base_offset: i64) -> Option<Arc<Segment>> {
+        let segments = self.segments();
+        self.segments_with_aborts
+            .lock()
+            .range(base_offset + 1..)
+            .find_map(|later| segments.get(later).cloned())
     }
 
     /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the
