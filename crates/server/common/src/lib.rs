@@ -5,5 +5,6 @@ mod permission_cache;
 pub mod quota_usage;
 pub mod rate;
 pub mod request_context;
+pub mod runtimes;
 pub mod tasks;
 pub mod warning_limiter;

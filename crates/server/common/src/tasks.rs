@@ -4,11 +4,22 @@
 //! per-request tasks that access no partition are spawned directly.
 
 use ottla_log::internal::Task;
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 /// Boxes a future for spawning, so that it also keeps running while a disk hangs.
 pub fn boxed<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> Task<T> {
     Task::new(task)
+}
+
+/// Spawns a [`boxed`] task on `runtime`, which need not be the caller's.
+pub fn spawn_on<T: Send + 'static>(
+    runtime: &Handle,
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    // A `Task` belongs to the runtime in which it is created.
+    let _entered = runtime.enter();
+    tokio::spawn(boxed(task))
 }
 
 /// As [`tokio::task::spawn_blocking`], with the type of the closure erased.

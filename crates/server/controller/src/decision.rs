@@ -129,6 +129,11 @@ fn describe_cause(
         Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, change_kinds),
         Operation::BrokerRegistration(request) => describe_registration_cause(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",
+        Operation::EndSession(ended)
+            if ended.broker_id == controller.node_id && ended.broker_epoch.is_some() =>
+        {
+            "the broker's request threads are stuck"
+        }
         Operation::EndSession(_) => "the broker's process has ended",
         Operation::Periodic(PeriodicTask::FenceStaleBroker) => {
             return format!(

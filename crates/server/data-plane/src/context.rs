@@ -23,6 +23,7 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
+use ottla_server_common::runtimes::Runtimes;
 use ottla_server_common::tasks::spawn_blocking;
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_tiered_storage::report::BackupReport;
@@ -69,6 +70,7 @@ pub struct Node {
     /// `None` if the node has no authorizer; see [`Node::access`].
     pub access_control: Option<Arc<AccessControl>>,
     pub quotas: Arc<Quotas>,
+    pub runtimes: Arc<Runtimes>,
     /// The memory pool for large requests, or `None` if their memory is unlimited.
     pub request_memory: Option<RequestMemory>,
     /// Rate-limits warnings about malformed requests.

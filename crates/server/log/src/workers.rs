@@ -314,7 +314,8 @@ impl<T: Send + 'static> Task<T> {
             wake_ups: AtomicUsize::new(0),
             waker: Mutex::default(),
         });
-        if let Some(workers) = WORKERS.get() {
+        // An alarm must not move the tasks of another runtime to this one.
+        if let Some(workers) = Handle::try_current().map_or(WORKERS.get(), |_| Workers::current()) {
             workers.add(Arc::<Shared<T>>::downgrade(&shared));
         }
         Task {

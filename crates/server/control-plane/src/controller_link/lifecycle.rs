@@ -7,6 +7,7 @@
 //! Differs: Kafka sends a heartbeat every `broker.heartbeat.interval.ms`. This broker also sends
 //! one as soon as it has read something that the controller waits for: its own registration, or the
 //! shutdown of another broker, which may stop once all others know the new leaders.
+//! It sends none while its request threads are stuck, so that the controller fences it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use std::time::Duration;
 use ottla_controller::operation::EndedBroker;
 use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::image::MetadataImage;
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::runtimes::Runtimes;
+use ottla_server_common::tasks::spawn_on;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::BrokerHeartbeatRequest;
@@ -99,6 +101,7 @@ impl Lifecycle {
     pub fn start(
         controller: &ControllerHandle,
         metadata: Arc<MetadataCache>,
+        runtimes: &Arc<Runtimes>,
         options: LifecycleOptions,
     ) -> Lifecycle {
         let response_limit = options
@@ -116,6 +119,7 @@ impl Lifecycle {
         let task = LifecycleTask {
             controller: controller.clone(),
             metadata: Arc::clone(&metadata),
+            runtimes: Arc::clone(runtimes),
             options,
             state: sender,
             is_unanswered: false,
@@ -124,7 +128,7 @@ impl Lifecycle {
             controller,
             metadata,
             state,
-            heartbeats: tokio::spawn(boxed(task.run())),
+            heartbeats: spawn_on(&runtimes.cluster, task.run()),
         }
     }
 
@@ -180,6 +184,7 @@ impl Lifecycle {
 struct LifecycleTask {
     controller: ControllerHandle,
     metadata: Arc<MetadataCache>,
+    runtimes: Arc<Runtimes>,
     options: LifecycleOptions,
     state: watch::Sender<State>,
     /// Whether the last heartbeat got no response.
@@ -194,7 +199,10 @@ impl LifecycleTask {
         loop {
             let image = Arc::clone(&images.borrow_and_update());
             let trigger = self.trigger(&image, &leader.borrow_and_update());
-            let pause = if self.controller.broker_epoch() >= 0 && !trigger.wants_registration() {
+            let pause = if !self.runtimes.stuck_for().is_zero() {
+                self.fence_if_overdue(&trigger).await;
+                FENCED_HEARTBEAT_INTERVAL
+            } else if self.controller.broker_epoch() >= 0 && !trigger.wants_registration() {
                 // Report this image's offset, because it contains the change that triggered the
                 // heartbeat.
                 self.send_heartbeat(&trigger, image.provenance.offset).await
@@ -251,6 +259,18 @@ impl LifecycleTask {
             leader,
             || (self.options.cordoned)(),
         )
+    }
+
+    /// Ends the session of this broker if it has been stuck for a session timeout. That has an
+    /// effect only on the active controller, which never lets its own broker's session expire.
+    async fn fence_if_overdue(&self, trigger: &HeartbeatTrigger) {
+        if !trigger.is_fenced && self.runtimes.stuck_for() >= 2 * self.options.heartbeat_timeout {
+            let ended = EndedBroker {
+                broker_id: self.controller.node_id(),
+                broker_epoch: Some(self.controller.broker_epoch()),
+            };
+            self.controller.end_session(ended).await;
+        }
     }
 
     async fn register(&self) -> Result<(), ErrorCode> {

@@ -16,12 +16,14 @@ use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
 use ottla_client::outage_log::OutageLog;
 use ottla_controller::refusal::Refuse;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
+use ottla_server_common::runtimes::within;
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::codec::{Message, Request, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -103,6 +105,8 @@ pub(crate) struct ControllerLink {
     pub(crate) node_id: i32,
     pub(crate) leader: watch::Receiver<QuorumLeader>,
     pub(crate) connections: Arc<NodeConnections>,
+    /// The runtime that drives the connection for heartbeats, whichever task opens it.
+    cluster_runtime: Option<Handle>,
     /// The last connection to an active controller in another process.
     last_connection: Arc<Mutex<Option<Connection>>>,
     /// A quorum epoch, and the recent failures of requests to its leader.
@@ -142,11 +146,13 @@ impl ControllerLink {
         leader: watch::Receiver<QuorumLeader>,
         connections: Arc<NodeConnections>,
         published_offset: watch::Receiver<i64>,
+        cluster_runtime: Option<Handle>,
     ) -> ControllerLink {
         ControllerLink {
             node_id,
             leader,
             connections,
+            cluster_runtime,
             last_connection: Arc::default(),
             outages: Arc::default(),
             wait_breaker: Arc::default(),
@@ -293,9 +299,12 @@ impl ControllerLink {
     }
 
     async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, SendError> {
-        let connection = self
-            .connections
-            .connection(self.connection_purpose(api), host, port)
+        let purpose = self.connection_purpose(api);
+        let runtime = match (&self.cluster_runtime, purpose) {
+            (Some(runtime), Purpose::Heartbeats) => runtime.clone(),
+            _ => Handle::current(),
+        };
+        let connection = within(&runtime, self.connections.connection(purpose, host, port))
             .await
             .map_err(NodeError::from)?;
         *self.last_connection.lock() = Some(connection.clone());

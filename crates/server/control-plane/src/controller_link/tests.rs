@@ -382,7 +382,8 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
         registration_timeout: Duration::from_secs(60),
         cordoned: Box::new(Vec::new),
     };
-    let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&metadata), options);
+    let runtimes = ottla_server_common::runtimes::Runtimes::new(None);
+    let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&metadata), &runtimes, options);
     lifecycle.wait_until_unfenced().await.expect("registered");
     assert!(metadata.image().cluster.is_active(1));
     assert_eq!(node.controller.broker_epoch(), 40);

@@ -621,7 +621,7 @@ impl ControllerHandle {
             kraft_version: Arc::default(),
             clock: ottla_wire::common::clock::SystemClock::shared(),
             broker_epoch: Arc::new(AtomicI64::new(-1)),
-            link: ControllerLink::new(node_id, leader, connections, published_offset),
+            link: ControllerLink::new(node_id, leader, connections, published_offset, None),
             failure: watch::channel(None).1,
             refused_leaders: Arc::default(),
             awaits_voters: Arc::default(),

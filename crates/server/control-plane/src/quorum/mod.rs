@@ -102,6 +102,7 @@ use ottla_wire::protocol::messages::{
     BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request,
     controller_registration_request,
 };
+use tokio::runtime::Handle;
 
 /// The configuration of this node's quorum replica.
 #[derive(Clone)]
@@ -275,6 +276,7 @@ pub struct Quorum {
     timeouts: QuorumTimeouts,
     connections: Arc<NodeConnections>,
     bootstrap_timeout_ms: u64,
+    cluster_runtime: Option<Handle>,
     parts: OpenedQuorum,
 }
 
@@ -341,6 +343,12 @@ impl Quorum {
     #[doc(hidden)]
     pub fn set_bootstrap_timeout_ms(&mut self, timeout_ms: u64) {
         self.bootstrap_timeout_ms = timeout_ms;
+    }
+
+    /// Sets the runtime for Raft's requests and heartbeats. By default it is the caller's.
+    #[doc(hidden)]
+    pub fn set_cluster_runtime(&mut self, runtime: Handle) {
+        self.cluster_runtime = Some(runtime);
     }
 
     /// Loads the metadata log and recovers it.
@@ -461,6 +469,7 @@ impl Quorum {
             timeouts: options.timeouts,
             connections: options.connections,
             bootstrap_timeout_ms: 0,
+            cluster_runtime: None,
             parts: OpenedQuorum {
                 node_id: options.node_id,
                 clock: options.clock,
@@ -575,7 +584,8 @@ impl Quorum {
         publishers: Vec<Arc<dyn Publisher>>,
     ) -> Result<ControllerHandle, QuorumError> {
         let is_alone = self.is_alone();
-        let runtime = tokio::runtime::Handle::try_current().ok();
+        let runtime = Handle::try_current().ok();
+        let cluster_runtime = self.cluster_runtime.or(runtime.clone());
         let (sender, receiver) = mpsc::channel();
         let sender = Arc::new(sender);
         let options = PeerOptions {
@@ -588,7 +598,7 @@ impl Quorum {
             fetch_max_bytes: self.timeouts.fetch_max_bytes,
             fetch_snapshot_max_bytes: self.timeouts.fetch_snapshot_max_bytes,
         };
-        let peers = runtime.clone().map(|runtime| {
+        let peers = cluster_runtime.clone().map(|runtime| {
             Peers::new(
                 runtime,
                 options,
@@ -613,6 +623,7 @@ impl Quorum {
                 thread.leader.subscribe(),
                 self.connections,
                 thread.published_offset.clone(),
+                cluster_runtime,
             ),
             failure: thread.failure.subscribe(),
             refused_leaders: Arc::clone(&thread.refused_leaders),

@@ -16,7 +16,7 @@ use ottla_log::raft::election::{VoteAnswer, VoteAsked};
 use ottla_log::raft::fetching::FetchAsked;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::tasks::spawn_on;
 use ottla_wire::protocol::codec::{Message as _, Request, TaggedFields};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{UpdateRaftVoterRequest, VoteRequest};
@@ -120,11 +120,8 @@ impl Peers {
             .is_some_and(|(known, _)| *known == address);
         if !is_known {
             let (sender, receiver) = watch::channel(None);
-            self.runtime.spawn(boxed(run_delivery_loop(
-                Arc::clone(&self.line),
-                address.clone(),
-                receiver,
-            )));
+            let delivery = run_delivery_loop(Arc::clone(&self.line), address.clone(), receiver);
+            spawn_on(&self.runtime, delivery);
             self.deliveries.insert(to.id, (address, sender));
         }
         if let Some((_, deliveries)) = self.deliveries.get(&to.id) {
@@ -145,7 +142,7 @@ impl Peers {
         high_watermark: Option<i64>,
     ) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(boxed(async move {
+        spawn_on(&self.runtime, async move {
             let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
             let response = line
                 .exchange(Purpose::Metadata, (&host, port), &request, |response| {
@@ -172,7 +169,7 @@ impl Peers {
                     history_id,
                 },
             );
-        }));
+        });
     }
 
     /// Sends a FetchSnapshot request for the chunk at `position`. Its response is tagged with
@@ -186,19 +183,19 @@ impl Peers {
         position: u64,
     ) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(boxed(async move {
+        spawn_on(&self.runtime, async move {
             let request = raft_rpc::fetch_snapshot_request(&line.options, epoch, id, position);
             let response = line.call(Purpose::Metadata, (&host, port), &request).await;
             let read = response.and_then(raft_rpc::parse_snapshot_response);
             let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
             line.tell(leader, ResponseBody::SnapshotPart { number, part });
-        }));
+        });
     }
 
     /// Sends UpdateRaftVoter with this voter's directory id, endpoint and kraft.version range.
     pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(boxed(async move {
+        spawn_on(&self.runtime, async move {
             let Ok(connection) = line
                 .connections
                 .connection(Purpose::Votes, &host, port)
@@ -225,7 +222,7 @@ impl Peers {
                     "the leader has not accepted this voter's address and directory yet"
                 ),
             }
-        }));
+        });
     }
 
     /// Asks the leader to make this node a voter.
@@ -243,7 +240,7 @@ impl Peers {
     /// Sends a fire-and-forget request, and logs any error.
     fn send<R: Request + Send + Sync + 'static>(&self, (host, port): Address, request: R) {
         let line = Arc::clone(&self.line);
-        self.runtime.spawn(boxed(async move {
+        spawn_on(&self.runtime, async move {
             let response = line.call(Purpose::Votes, (&host, port), &request).await;
             let mut error = ErrorCode::None;
             if let Some(response) = response {
@@ -256,7 +253,7 @@ impl Peers {
                     "the leader has not accepted the voter change yet"
                 );
             }
-        }));
+        });
     }
 }
 

@@ -4,14 +4,16 @@
 //! `max.connections.per.ip`, new connections from that address are closed. The creation rate is
 //! limited too; see [`crate::quota`]. A panic in a connection's task closes only that connection.
 
+use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use ottla_client::internal::BoxFuture;
 use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SecurityProtocol};
 use ottla_log::internal::Task;
-use ottla_server_common::request_context::{Peer, Principal};
+use ottla_server_common::request_context::{ListenerKind, Peer, Principal};
 use ottla_server_common::tasks::{boxed, is_stopping};
 use ottla_wire::internal::sync::Mutex;
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +23,7 @@ use tracing::{debug, error, info, warn};
 
 use super::connection;
 use super::open_connections::OpenConnections;
-use crate::context::Node;
+use crate::context::{Node, Role};
 use crate::dispatch::Dispatcher;
 use crate::quota::Quotas;
 use crate::quota::connections::{Admission, ConnectionLimits, Connections};
@@ -177,12 +179,12 @@ async fn accept_loop(
                         let facts = Arc::clone(&peer.connection);
                         let dispatcher = Arc::clone(&dispatcher);
 
-                        let task = match security.clone() {
-                            None => boxed(connection::serve(dispatcher, stream, peer, held)),
-                            Some(security) => boxed(connection::serve_secured(
+                        let task = connection_task(role, match security.clone() {
+                            None => Box::pin(connection::serve(dispatcher, stream, peer, held)),
+                            Some(security) => Box::pin(connection::serve_secured(
                                 dispatcher, security, stream, peer, held,
                             )),
-                        };
+                        });
                         limiter.open.add(&name, &facts, connections.spawn(task));
                     }
                     Err(Admission::Throttled { ms }) => {
@@ -207,6 +209,20 @@ async fn accept_loop(
     // Close the port first, and then wait for the open connections to end.
     drop(listener);
     while connections.join_next().await.is_some() {}
+}
+
+/// Returns the task for a connection. On a broker listener, each poll shows that the request
+/// threads are not stuck.
+fn connection_task(role: &Role, mut serving: BoxFuture<'static, ()>) -> Task<()> {
+    let runtimes = Arc::clone(&role.node().runtimes);
+    let is_on_request_threads = role.listener_kind() == ListenerKind::Broker;
+
+    boxed(poll_fn(move |context| {
+        if is_on_request_threads {
+            runtimes.record_progress();
+        }
+        serving.as_mut().poll(context)
+    }))
 }
 
 pub async fn wait_for_shutdown(shutdown: &mut watch::Receiver<bool>) {

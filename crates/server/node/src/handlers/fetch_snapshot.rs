@@ -7,6 +7,7 @@ use ottla_data_plane::context::Node;
 use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::ReplicaKey;
 use ottla_server_common::request_context::RequestContext;
+use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -65,7 +66,7 @@ pub(crate) async fn handle(
         {
             Err(ErrorCode::SnapshotNotFound)
         }
-        ErrorCode::None => read_snapshot_chunk(node, id, asked, request.max_bytes),
+        ErrorCode::None => read_snapshot_chunk(node, id, asked, request.max_bytes).await,
         error => Err(error),
     };
     let mut partition = part.unwrap_or_else(|error| PartitionSnapshot {
@@ -90,7 +91,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn read_snapshot_chunk(
+async fn read_snapshot_chunk(
     node: &Node,
     id: SnapshotId,
     asked: &AskedPartition,
@@ -98,7 +99,10 @@ fn read_snapshot_chunk(
 ) -> Result<PartitionSnapshot, ErrorCode> {
     // Never serve the bootstrap snapshot (offset 0): the first leader copied it to the log.
     let opened = if id.end_offset > 0 {
-        node.controller.open_snapshot(id)
+        // A hung disk must not block the cluster runtime.
+        let controller = node.controller.clone();
+        let opening = spawn_blocking(move || controller.open_snapshot(id));
+        opening.await.unwrap_or(Ok(None))
     } else {
         Ok(None)
     };

@@ -16,6 +16,8 @@ use ottla_service::endpoint::{self, Failure, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::metrics_port::{self, MetricsSecurity};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
@@ -31,6 +33,8 @@ pub(crate) struct MetricsSources {
     pub(crate) broker: OnceLock<Arc<Broker>>,
     config: MetricsConfig,
     guard: MetricsSecurity,
+    /// The runtime of the node's requests. The endpoint itself runs on the cluster runtime.
+    requests: Handle,
 }
 
 impl MetricsSources {
@@ -66,6 +70,7 @@ impl MetricsSources {
             broker: OnceLock::new(),
             config,
             guard,
+            requests: Handle::current(),
         }))
     }
 
@@ -109,15 +114,33 @@ async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
 impl endpoint::MonitoredServer for MetricsSources {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         // Read `broker` first: it is set last, so if it is present then `node` is too.
-        let broker = self.broker.get().map(Arc::as_ref);
-        let node = self.node.get().map(Arc::as_ref);
-        let subject = ScrapeTarget {
-            node,
-            broker,
-            tls: self.guard.tls.as_deref(),
-            per_partition: self.config.per_partition,
-        };
-        Box::pin(with_stall_protection(scrape::scrape(subject, format)))
+        let (broker, node) = (self.broker.get().cloned(), self.node.get().cloned());
+        let (tls, per_partition) = (self.guard.tls.clone(), self.config.per_partition);
+        let (is_wanted, abandoned) = oneshot::channel::<()>();
+
+        // A scrape is long and locks partitions, so it gets a thread of its own.
+        let scraping = self.requests.spawn_blocking(move || {
+            let subject = ScrapeTarget {
+                node: node.as_deref(),
+                broker: broker.as_deref(),
+                tls: tls.as_deref(),
+                per_partition,
+            };
+            Handle::current().block_on(with_stall_protection(async {
+                tokio::select! {
+                    biased;
+                    _ = abandoned => String::new(),
+                    text = scrape::scrape(subject, format) => text,
+                }
+            }))
+        });
+
+        Box::pin(async move {
+            let _is_wanted = is_wanted;
+            scraping
+                .await
+                .unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+        })
     }
 
     fn unhealthy(&self) -> Option<&'static str> {
@@ -131,9 +154,13 @@ impl endpoint::MonitoredServer for MetricsSources {
         }) {
             return Some("every log directory has failed");
         }
-        self.node
-            .get()?
-            .controller
+
+        let node = self.node.get()?;
+        let session_ms = u128::try_from(node.config().broker_session_timeout_ms).unwrap_or(0);
+        if node.runtimes.stuck_for().as_millis() > session_ms {
+            return Some("the request threads are stuck");
+        }
+        node.controller
             .has_failed()
             .then_some("the controller has failed")
     }

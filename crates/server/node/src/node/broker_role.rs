@@ -217,8 +217,12 @@ impl BrokerParts {
         topics: &StartupTopics,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
-        let lifecycle =
-            Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
+        let lifecycle = Lifecycle::start(
+            &node.controller,
+            Arc::clone(&node.metadata),
+            &node.runtimes,
+            self.lifecycle,
+        );
         tokio::select! {
             biased;
             // Abort startup if the metadata log fails, because the broker could never catch up.

@@ -27,3 +27,5 @@ mod troubled_disks;
 
 #[cfg(test)]
 mod quorum_tests;
+#[cfg(test)]
+mod runtime_tests;

@@ -24,7 +24,8 @@ use ottla_log::raft::snapshot::SnapshotPolicy;
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirsOptions;
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::runtimes::Runtimes;
+use ottla_server_common::tasks::{boxed, spawn_on};
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -129,9 +130,10 @@ impl NodeParts {
     /// Starts the Raft client and returns the node. Only brokers pass `broker` and `publishers`.
     pub(super) fn start(
         self,
-        quorum: Quorum,
+        mut quorum: Quorum,
         broker: Option<BrokerOptions>,
         publishers: Vec<Arc<dyn Publisher>>,
+        runtimes: Arc<Runtimes>,
     ) -> Result<Arc<Node>, QuorumError> {
         let NodeParts {
             dynamic_config,
@@ -157,6 +159,7 @@ impl NodeParts {
         ]);
         let cluster_id = quorum.cluster_id().to_owned();
         let registration = quorum.controller_registration();
+        quorum.set_cluster_runtime(runtimes.cluster.clone());
         let controller = quorum.start(broker, all)?;
         let node = Arc::new(Node {
             shutdown: watch::Sender::new(false),
@@ -178,13 +181,14 @@ impl NodeParts {
             metadata,
             access_control,
             quotas,
+            runtimes,
         });
         if node.config().is_controller() {
             tokio::spawn(boxed(controller_registration::run(
                 Arc::clone(&node),
                 registration,
             )));
-            tokio::spawn(boxed(death_watch::run(Arc::clone(&node))));
+            spawn_on(&node.runtimes.cluster, death_watch::run(Arc::clone(&node)));
             tokio::spawn(boxed(balancing::rounds::run(Arc::clone(&node))));
         }
         Ok(node)
@@ -393,7 +397,9 @@ mod tests {
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(dynamic_config, clock);
         let quorum = Quorum::open(parts.quorum_options(random)).expect("opened");
-        parts.start(quorum, None, Vec::new()).expect("started")
+        parts
+            .start(quorum, None, Vec::new(), Runtimes::new(None))
+            .expect("started")
     }
 
     /// Registers and unfences broker 2. A new `incarnation` simulates a restarted process.

@@ -19,6 +19,7 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_server_common::request_context::{ListenerKind, Peer, Principal};
+use ottla_server_common::runtimes::Runtimes;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -164,7 +165,9 @@ impl Cluster {
 
     fn start_publishing(&mut self, index: usize, publishers: Vec<Arc<dyn Publisher>>) {
         let (parts, quorum) = self.open(index).expect("opened");
-        let node = parts.start(quorum, None, publishers).expect("started");
+        let node = parts
+            .start(quorum, None, publishers, Runtimes::new(None))
+            .expect("started");
         self.ports[index].forward_to(Some(Arc::clone(&node)));
         self.nodes[index] = Some(node);
     }

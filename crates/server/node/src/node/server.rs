@@ -35,7 +35,8 @@ use ottla_log::storage::log_dirs::LogDirs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_security::internal::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
-use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
+use ottla_server_common::tasks::{boxed, spawn_blocking, spawn_on};
 use ottla_tiering::incarnation_at;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -74,6 +75,8 @@ pub struct Server {
     controllers: JoinHandle<()>,
     /// Tasks for metrics, connection limits, certificate reloads, pause detection and token expiry.
     _background_tasks: JoinSet<()>,
+    /// `None` on a node that is only a controller, which has no clients to keep apart.
+    _cluster_runtime: Option<ClusterRuntime>,
 }
 
 impl Server {
@@ -112,10 +115,23 @@ impl Server {
         let user_store = UserStore::load(&config.settings())
             .map_err(|error| StartError::Config(error.0))?
             .map(Arc::new);
+
+        let started = config.is_broker().then(ClusterRuntime::start).transpose();
+        let (cluster_runtime, cluster) = started
+            .map_err(|error| StartError::Config(format!("cannot start the runtime: {error}")))?
+            .unzip();
+        let runtimes = Runtimes::new(cluster);
+        let cluster = &runtimes.cluster;
+
         // Serve probes first: startup can take minutes, and a failed probe would get the node
         // restarted.
         let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
-        let mut tasks = observed.serve(endpoints::open_metrics(&config).await?);
+        let serve = async {
+            endpoints::open_metrics(&config)
+                .await
+                .map(|it| observed.serve(it))
+        };
+        let mut tasks = within(cluster, serve).await?;
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
         let is_new = format_if_new(&format, &mut random)?;
@@ -168,10 +184,9 @@ impl Server {
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound
             .into_iter()
             .partition(|bound| bound.kind == ListenerKind::Controller);
-        let for_controllers = for_controllers
-            .into_iter()
-            .map(BoundListener::listen)
-            .collect::<Result<_, _>>()?;
+        let listening = for_controllers.into_iter().map(BoundListener::listen);
+        let for_controllers =
+            within(cluster, async { listening.collect::<Result<_, _>>() }).await?;
         let AdvertisedAddresses {
             brokers: advertised,
             controller,
@@ -223,7 +238,7 @@ impl Server {
             .map(BrokerParts::publishers)
             .unwrap_or_default();
         let metadata_without_space = quorum.writes_without_space();
-        let node = parts.start(quorum, registration, publishers)?;
+        let node = parts.start(quorum, registration, publishers, Arc::clone(&runtimes))?;
         observed.node.get_or_init(|| Arc::clone(&node));
         let hung_disks = DiskWatchdog::watch(
             &log_dirs,
@@ -247,15 +262,18 @@ impl Server {
             Arc::clone(&node),
             Arc::clone(&admissions),
         )));
-        tasks.spawn(boxed(pauses::report()));
+        tasks.spawn_on(pauses::report(Arc::clone(&runtimes)), cluster);
         tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
         let role = Role::Controller(Arc::clone(&node));
-        let controllers = tokio::spawn(boxed(acceptors::run(
-            role,
-            Arc::clone(&config),
-            for_controllers,
-            Arc::clone(&admissions),
-        )));
+        let controllers = spawn_on(
+            cluster,
+            acceptors::run(
+                role,
+                Arc::clone(&config),
+                for_controllers,
+                Arc::clone(&admissions),
+            ),
+        );
         let mut server = Server {
             node,
             broker: None,
@@ -266,6 +284,7 @@ impl Server {
             outdated_logins: Vec::new(),
             controllers,
             _background_tasks: tasks,
+            _cluster_runtime: cluster_runtime,
         };
         if let Some(broker) = broker {
             let replicas = Arc::clone(broker.replicas());

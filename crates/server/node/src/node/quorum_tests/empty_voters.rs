@@ -120,7 +120,9 @@ async fn the_time_limit_does_not_apply_after_a_voter_has_shown_its_metadata() {
         let (parts, quorum) = cluster
             .open_with_clock(index, Arc::clone(&clock) as _)
             .expect("opened");
-        let node = parts.start(quorum, None, Vec::new()).expect("started");
+        let node = parts
+            .start(quorum, None, Vec::new(), Runtimes::new(None))
+            .expect("started");
         let ask = |id, end_offset, pre_vote| {
             let candidate = ReplicaKey {
                 id,
@@ -162,7 +164,9 @@ async fn an_empty_voter_votes_only_for_the_most_complete_log_until_its_time_limi
     let (parts, quorum) = cluster
         .open_with_clock(2, Arc::clone(&clock) as _)
         .expect("opened");
-    let node = parts.start(quorum, None, Vec::new()).expect("started");
+    let node = parts
+        .start(quorum, None, Vec::new(), Runtimes::new(None))
+        .expect("started");
     let is_granted = async |id, end_offset| {
         let (candidate, log_end) = (
             ReplicaKey {
