@@ -401,44 +401,46 @@ fn a_lower_limit_closes_the_longest_idle_connections() {
 }
 
 #[test]
-fn a_request_waits_until_another_releases_memory() {
-    let limits = [
-        "--override",
-        "socket.request.max.bytes=1048576",
-        "--override",
-        "queued.max.request.bytes=1048576",
-    ];
-    let broker = Broker::start_with(&[&["--ephemeral"][..], &limits].concat());
+fn stalled_uploads_delay_no_follower_and_are_closed_for_other_producers() {
+    const POOL_BYTES: f64 = 1_048_576.0;
+    let (broker, address) = metrics::start_with(&[
+        "--override=socket.request.max.bytes=1048576",
+        "--override=queued.max.request.bytes=1048576",
+    ]);
+    let pool = |name: &str| {
+        let page = metrics::get(&address, "GET /metrics").1;
+        exposition::Scrape::parse(&page, false)
+            .value(&format!("kafka_network_socketserver_memorypool{name}"))
+    };
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
-    // This client announces a request as large as the whole memory pool, and sends only its start.
-    let mut greedy = broker.connect();
-    greedy.write(&1_048_576_i32.to_be_bytes());
-    greedy.write(&[0; 20_000]);
+
+    // Each client announces a Produce request of a 16th of the pool, and sends only its start.
+    let stall = |_| {
+        let mut stalled = broker.connect();
+        stalled.write(&65_532_i32.to_be_bytes());
+        stalled.write(&[0; 30_000]);
+        stalled
+    };
+    let stalled: Vec<Connection> = (0..16).map(stall).collect();
+    test_support::wait::wait_until("the pool is full", || pool("used") == POOL_BYTES);
+
+    // Neither a small request nor a large Fetch needs that pool, so no upload is closed for them.
+    assert_eq!(connection.produce("t", 0, batch(&["a"]), 1).error_code, 0);
+    let mut fetch = fetch_request("t", 0, 0);
+    fetch.rack_id = "x".repeat(30_000);
+    assert_eq!(connection.call(&fetch, 12).responses.len(), 1);
+    assert_eq!(pool("available"), 0.0);
+
     // Small enough for the kernel's buffers, or this thread would wait for the broker to read.
-    let large = "x".repeat(20_000);
-    connection.send(&produce_request("t", 0, batch(&[&large]), 1), 9);
+    let large = "x".repeat(50_000);
     assert_eq!(
-        broker
-            .connect()
-            .call(&ApiVersionsRequest::default(), 0)
-            .error_code,
-        0,
-        "small requests need none of it"
-    );
-    drop(greedy);
-    let mut response = connection.receive::<ProduceRequest>(9).expect("a response");
-    assert_eq!(
-        response.responses.remove(0).partition_responses[0].error_code,
+        connection.produce("t", 0, batch(&[&large]), 1).error_code,
         0
     );
-    // A request's memory returns to the pool once its response is sent.
-    for _ in 0..3 {
-        assert_eq!(
-            connection.produce("t", 0, batch(&[&large]), 1).error_code,
-            0
-        );
-    }
+
+    drop(stalled);
+    test_support::wait::wait_until("the pool is free", || pool("available") == POOL_BYTES);
 }
 
 #[test]

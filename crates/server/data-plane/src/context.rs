@@ -72,7 +72,7 @@ pub struct Node {
     pub quotas: Arc<Quotas>,
     pub runtimes: Arc<Runtimes>,
     /// The memory pool for large requests, or `None` if their memory is unlimited.
-    pub request_memory: Option<RequestMemory>,
+    pub request_memory: Option<Arc<RequestMemory>>,
     /// Rate-limits warnings about malformed requests.
     pub warning_limiter: WarningLimiter,
     pub rejected_records: RejectedRecords,

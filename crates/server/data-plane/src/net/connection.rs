@@ -59,7 +59,7 @@ pub fn serve(
     peer: Peer,
     held: impl Send + 'static,
 ) -> impl Future<Output = ()> + Send {
-    let mut socket = Socket::new(Transport::Plain(stream), dispatcher.role.node());
+    let mut socket = Socket::new(Transport::Plain(stream), dispatcher.role.node(), &peer);
     let mut shutdown = dispatcher.role.shutdown_signal();
     let cleanup = CleanupGuard { dispatcher, peer };
 
@@ -177,7 +177,7 @@ async fn serve_requests(
         }
 
         // Reborrow both, so that the `async move` block leaves them to the next iteration.
-        let socket = &mut *socket;
+        let borrowed = &mut *socket;
         let session = session.as_deref_mut();
 
         // Boxed, so that an idle connection does not hold this large future.
@@ -185,12 +185,12 @@ async fn serve_requests(
             let mut work = pin!(dispatcher.handle(peer, frame));
             let outcome = pipeline::run_until_done_or_waiting(work.as_mut(), peer).await;
             match outcome {
-                Some(outcome) => send_reply(node, socket, peer, api_key, arrived, outcome).await,
+                Some(outcome) => send_reply(node, borrowed, peer, api_key, arrived, outcome).await,
                 // A produce request has appended its records, and waits for their acknowledgement.
                 None => {
                     Box::pin(pipeline::serve(
                         dispatcher,
-                        socket,
+                        borrowed,
                         peer,
                         session,
                         (Box::pin(work), arrived),
@@ -205,6 +205,8 @@ async fn serve_requests(
 
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");
+            // Other clients must not wait for this one's quota.
+            socket.upload = None;
             tokio::time::sleep(Duration::from_millis(u64::from(throttle_ms))).await;
         }
     }

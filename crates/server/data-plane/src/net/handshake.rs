@@ -32,7 +32,7 @@ pub(super) async fn authenticate(
         .await
         .inspect_err(|failure| failure.count(security, AuthOutcome::Refused, ""))?;
 
-    let mut socket = Socket::new(transport, dispatcher.role.node());
+    let mut socket = Socket::new(transport, dispatcher.role.node(), peer);
     if security.sasl.is_none() {
         security.count(AuthOutcome::Authenticated, "");
         return Ok((socket, None));

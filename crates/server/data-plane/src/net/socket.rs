@@ -4,32 +4,32 @@
 //! - A frame's declared length is first checked against `socket.request.max.bytes`. Its buffer then
 //!   grows with the bytes received, not with the declared length.
 //! - An idle connection holds no buffer. The first read uses a thread-local buffer.
-//! - With `queued.max.request.bytes`, memory is reserved before the rest of a request is read.
+//! - On a broker listener, memory is reserved before the rest of a large request is read.
 
 use std::cell::RefCell;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::ready;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_control_plane::config::connections_max_idle;
 use ottla_security::transport::Transport;
+use ottla_server_common::request_context::{ListenerKind, Peer};
 use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::frame::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use super::follower_connections::SocketHandle;
-use super::request_memory::RequestMemory;
+use super::request_memory::{RequestMemory, Reservation};
 use super::sending::{PlainSender, send_encrypted};
 use crate::context::Node;
 
 /// The size of the first read, which uses the thread-local buffer. Most requests fit, including a
-/// produce request with a default-sized batch.
+/// produce request with a default-sized batch. These need no reservation.
 const FIRST_READ_BYTES: usize = 20 * 1024;
-/// The size of the first read if `queued.max.request.bytes` is set. It is exempt from that limit.
-const UNRESERVED_BYTES: usize = 4 * 1024;
 /// A request buffer first grows to this size, then to at most twice the bytes received.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 
@@ -48,6 +48,11 @@ pub(crate) enum ReadError {
     Truncated { arrived: usize, expected: usize },
     #[error("a request of {size} bytes is larger than socket.request.max.bytes={limit}")]
     TooLarge { size: i32, limit: i32 },
+    #[error(
+        "its request has stalled while others wait for memory; check that client, or raise \
+         queued.max.request.bytes"
+    )]
+    Stalled,
     #[error("{0}")]
     NotKafka(&'static str),
 }
@@ -58,8 +63,11 @@ pub(crate) struct Socket {
     stream: Transport,
     buffer: BytesMut,
     max_request_bytes: i32,
-    /// `None` if `queued.max.request.bytes` sets no limit.
-    memory: Option<RequestMemory>,
+    /// `None` on a controller listener, and if `queued.max.request.bytes` sets no limit.
+    memory: Option<Arc<RequestMemory>>,
+    /// The reservation for the incomplete request in `buffer`. It outlives a cancelled read.
+    pub(super) upload: Option<Box<Reservation>>,
+    is_inter_broker_listener: bool,
     /// The idle timeout for both reads and writes.
     idle: Duration,
     /// The idle timer. To avoid a timer update per request, it is re-armed only when it fires.
@@ -68,7 +76,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(stream: Transport, node: &Node) -> Socket {
+    pub(crate) fn new(stream: Transport, node: &Node, peer: &Peer) -> Socket {
         let config = node.config();
         let idle = connections_max_idle(&config);
 
@@ -76,7 +84,12 @@ impl Socket {
             stream,
             buffer: BytesMut::new(),
             max_request_bytes: config.socket_request_max_bytes,
-            memory: node.request_memory.clone(),
+            memory: node
+                .request_memory
+                .clone()
+                .filter(|_| peer.listener_kind == ListenerKind::Broker),
+            upload: None,
+            is_inter_broker_listener: config.inter_broker_listener_name == *peer.listener_name,
             idle,
             idle_timer: Box::pin(tokio::time::sleep(idle)),
             handle: SocketHandle::None,
@@ -144,16 +157,14 @@ impl Socket {
         }
 
         let end = 4 + size as usize;
-        let reserved = match &self.memory {
-            Some(memory) if reserves_memory && self.buffer.len() < end => memory.reserve(end).await,
-            _ => None,
-        };
-
         while self.buffer.len() < end {
-            let missing = end - self.buffer.len();
-            // Overallocating is cheap: memory that is never written is not resident.
-            let read_ahead = self.buffer.len().max(READ_AHEAD_BYTES);
-            if self.read_more(missing.min(read_ahead)).await? == 0 {
+            let read = if self.buffer.len() < FIRST_READ_BYTES {
+                self.read_first().await
+            } else {
+                // Boxed, so that an idle connection does not hold this large future.
+                Box::pin(self.read_more(end, reserves_memory)).await
+            };
+            if read? == 0 {
                 return Err(ReadError::Truncated {
                     arrived: self.buffer.len(),
                     expected: end,
@@ -170,7 +181,7 @@ impl Socket {
         frame.advance(4);
         let frame = frame.freeze();
 
-        Ok(Some(match reserved {
+        Ok(Some(match self.upload.take() {
             // Produce records borrow from the frame, so it keeps the reservation. Other requests
             // are copied when decoded and release the reservation, as in Kafka.
             Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => {
@@ -187,18 +198,12 @@ impl Socket {
             buffer,
             idle,
             idle_timer,
-            memory,
             ..
         } = self;
-        let max_bytes = if memory.is_some() {
-            UNRESERVED_BYTES
-        } else {
-            FIRST_READ_BYTES
-        };
 
         let read = std::future::poll_fn(|context| {
             FIRST_READ.with_borrow_mut(|first| {
-                let mut first = ReadBuf::new(&mut first[..max_bytes]);
+                let mut first = ReadBuf::new(first);
                 ready!(Pin::new(&mut *stream).poll_read(context, &mut first))?;
                 buffer.extend_from_slice(first.filled());
                 Ok(first.filled().len()).into()
@@ -208,30 +213,48 @@ impl Socket {
         with_idle_timeout(idle_timer, *idle, read).await
     }
 
-    /// Reads into the connection's buffer, after making room for at least `additional` bytes.
-    async fn read_more(&mut self, additional: usize) -> Result<usize, ReadError> {
-        self.buffer.reserve(additional);
-        with_idle_timeout(
-            &mut self.idle_timer,
-            self.idle,
-            self.stream.read_buf(&mut self.buffer),
-        )
-        .await
+    /// Reads more of a large frame that ends at `end`, directly into the connection's buffer.
+    async fn read_more(&mut self, end: usize, reserves_memory: bool) -> Result<usize, ReadError> {
+        if let Some(memory) = &self.memory
+            && reserves_memory
+            && self.upload.is_none()
+        {
+            // Producers may use the inter-broker listener too, so the API decides.
+            let may_be_from_node = self.is_inter_broker_listener
+                && api_key(&self.buffer[4..]).is_some_and(|api| api != Api::Produce);
+            self.upload = Some(Box::new(memory.reserve(end, may_be_from_node).await));
+        }
+
+        // Overallocating is cheap: memory that is never written is not resident.
+        let received = self.buffer.len();
+        let read_ahead = received.max(READ_AHEAD_BYTES);
+        self.buffer.reserve((end - received).min(read_ahead));
+
+        let read = self.stream.read_buf(&mut self.buffer);
+        let read = pin!(with_idle_timeout(&mut self.idle_timer, self.idle, read));
+        unless_stalled(&mut self.upload, received, read).await?
     }
 
     /// Writes all of `frame`. Fails if the client accepts no bytes within the idle timeout.
     pub(crate) async fn write_frame(&mut self, frame: Frame) -> io::Result<()> {
-        match &mut self.stream {
-            Transport::Plain(stream) => {
-                PlainSender {
-                    stream,
-                    idle: self.idle,
+        let write = pin!(async {
+            match &mut self.stream {
+                Transport::Plain(stream) => {
+                    PlainSender {
+                        stream,
+                        idle: self.idle,
+                    }
+                    .send(frame)
+                    .await
                 }
-                .send(frame)
-                .await
+                Transport::Tls(stream) => Box::pin(send_encrypted(stream, frame, self.idle)).await,
             }
-            Transport::Tls(stream) => Box::pin(send_encrypted(stream, frame, self.idle)).await,
-        }
+        });
+
+        // A client that does not read its responses stalls its next request too.
+        unless_stalled(&mut self.upload, self.buffer.len(), write)
+            .await
+            .map_err(io::Error::other)?
     }
 
     /// Registers a follower's socket, to be closed if one of several disks stalls.
@@ -261,9 +284,26 @@ impl Socket {
     }
 }
 
-pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
+pub(super) fn api_key(frame: &[u8]) -> Option<Api> {
     let code = frame.first_chunk::<2>()?;
     Api::from_code(i16::from_be_bytes(*code))
+}
+
+/// Awaits `work`, unless the upload that has `received` bytes must give up its memory.
+async fn unless_stalled<T>(
+    upload: &mut Option<Box<Reservation>>,
+    received: usize,
+    work: Pin<&mut impl Future<Output = T>>,
+) -> Result<T, ReadError> {
+    let Some(upload) = upload else {
+        return Ok(work.await);
+    };
+
+    tokio::select! {
+        biased;
+        output = work => Ok(output),
+        () = upload.stalled(received) => Err(ReadError::Stalled),
+    }
 }
 
 /// Awaits `read`, and fails if that takes longer than `idle`.

@@ -100,6 +100,7 @@ async fn write_node_metrics(
         );
     }
     node::connections(out, node);
+    node::write_memory_pool(out, node);
     node::write_corruption_count(out);
     authentication::write_logins(out, node);
     node::write_idle_ratio(out, now, earlier);

@@ -24,6 +24,7 @@ use ottla_log::raft::snapshot::SnapshotPolicy;
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirsOptions;
+use ottla_resource_limits::memory_limit;
 use ottla_server_common::runtimes::Runtimes;
 use ottla_server_common::tasks::{boxed, spawn_on};
 use ottla_server_common::warning_limiter::WarningLimiter;
@@ -170,7 +171,10 @@ impl NodeParts {
             warning_limiter: WarningLimiter::default(),
             rejected_records: Default::default(),
             has_telemetry_subscriptions,
-            request_memory: RequestMemory::from_config(dynamic_config.static_config()),
+            request_memory: RequestMemory::from_config(
+                dynamic_config.static_config(),
+                memory_limit(),
+            ),
             dynamic_config,
             authentication,
             clock,

@@ -98,6 +98,22 @@ pub(super) fn connections(out: &mut Exposition, node: &Node) {
     }
 }
 
+pub(super) fn write_memory_pool(out: &mut Exposition, node: &Node) {
+    if let Some(memory) = &node.request_memory {
+        let (available, used) = memory.usage();
+        out.value(
+            "kafka_network_socketserver_memorypoolavailable",
+            "Bytes that are free for large requests.",
+            available as f64,
+        );
+        out.value(
+            "kafka_network_socketserver_memorypoolused",
+            "Bytes that large requests have reserved.",
+            used as f64,
+        );
+    }
+}
+
 pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
     let (sessions, partitions) = broker.fetch_sessions.size();
     out.value(
