@@ -473,6 +473,42 @@ fn ineffective_metrics_security_settings_are_rejected() {
 }
 
 #[test]
+fn groups_above_the_limit_of_series_are_summed() {
+    // A group has 7 series for its topic, and 2 for its partition.
+    let (broker, address) = start_with(&["--override", "metrics.max.group.series=9"]);
+    let mut client = broker.connect();
+    client.create_topic("metered", 1);
+    let produced = client.produce("metered", 0, batch(&["a", "b", "c"]), 1);
+    assert_eq!(produced.error_code, 0);
+    let summed = |page: &Scrape| {
+        ["partitions", "groups"]
+            .map(|over| page.value(&format!("ottla_metrics_summed_groups{{over=\"{over}\"}}")))
+    };
+
+    commit(&mut client, "c", "metered", 0);
+    assert_eq!(summed(&metrics(&address)), [0.0, 0.0]);
+
+    commit(&mut client, "b", "metered", 1);
+    commit(&mut client, "a", "metered", 2);
+    let page = metrics(&address);
+    assert_eq!(summed(&page), [0.0, 2.0]);
+    let lag = |group: &str| {
+        page.value(&format!(
+            "kafka_consumergroup_lag_sum{{consumergroup=\"{group}\",topic=\"metered\"}}"
+        ))
+    };
+    assert_eq!((lag("a"), lag("__summed_groups")), (1.0, 5.0));
+    assert_eq!(
+        page.value("kafka_server_group_coordinator_metrics_offset_count"),
+        3.0
+    );
+
+    // The alerts on single groups need figures that the sum does not have.
+    let text = get(&address, "GET /metrics").1;
+    assert_eq!(text.matches("\"__summed_groups\"").count(), 3, "{text}");
+}
+
+#[test]
 fn the_series_of_single_partitions_can_be_left_out() {
     let (broker, address) = start_with(&["--override", "metrics.per.partition.enable=false"]);
     let mut client = broker.connect();

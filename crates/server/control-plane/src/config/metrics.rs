@@ -11,6 +11,7 @@ use super::{BrokerConfig, METRICS_LISTENER};
 const USERNAME: &str = "metrics.username";
 pub(super) const PASSWORD: &str = "metrics.password";
 const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
+const MAX_GROUP_SERIES: &str = "metrics.max.group.series";
 
 /// The metrics endpoint's settings, other than its address.
 #[doc(hidden)]
@@ -21,6 +22,8 @@ pub struct MetricsConfig {
     pub login: Option<Secret>,
     /// Whether per-partition metrics are exported.
     pub per_partition: bool,
+    /// The number of series with a group's name, above which groups are summed.
+    pub max_group_series: usize,
 }
 
 impl MetricsConfig {
@@ -67,6 +70,9 @@ impl MetricsConfig {
             per_partition: settings
                 .boolean(PER_PARTITION_ENABLE, true)
                 .map_err(|error| error.to_string())?,
+            max_group_series: settings
+                .number(MAX_GROUP_SERIES, 100_000)
+                .map_err(|error| error.to_string())?,
         })
     }
 }
@@ -88,6 +94,6 @@ pub(super) fn tls_setting(name: &str) -> Option<&str> {
 }
 
 pub(super) fn is_known(name: &str) -> bool {
-    [USERNAME, PASSWORD, PER_PARTITION_ENABLE].contains(&name)
+    [USERNAME, PASSWORD, PER_PARTITION_ENABLE, MAX_GROUP_SERIES].contains(&name)
         || tls_setting(name).is_some_and(variables::is_known)
 }

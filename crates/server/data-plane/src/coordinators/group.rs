@@ -88,20 +88,16 @@ struct ShardInputs {
     config: GroupCoordinatorConfig,
 }
 
+/// What the metrics need of a group. It takes a small part of the group's own memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommittedGroupOffset {
-    pub group_id: String,
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupSize {
+pub struct GroupSummary {
     pub group_id: String,
     pub group_type: GroupType,
     pub state: &'static str,
     pub members: usize,
+    pub last_commit_ms: i64,
+    /// Each topic, with its partitions and their committed offsets.
+    pub offsets: Vec<(String, Vec<(i32, i64)>)>,
 }
 
 impl GroupCoordinator {
@@ -595,42 +591,32 @@ impl GroupCoordinator {
         Ok(groups)
     }
 
-    /// Returns the size of every group in the loaded shards. May reflect unreplicated state.
-    pub async fn group_sizes(&self) -> Vec<GroupSize> {
+    /// Returns every group in the loaded shards. May reflect unreplicated state.
+    pub async fn summaries(&self) -> Vec<GroupSummary> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
             let read = self.runtime.run_now(partition, |shard, _| {
-                let groups = shard.groups().map(|group| GroupSize {
-                    group_id: group.group_id().to_owned(),
-                    group_type: group.group_type(),
-                    state: group.state_name(),
-                    members: group.member_count(),
+                let groups = shard.groups().map(|group| {
+                    let mut summary = GroupSummary {
+                        group_id: group.group_id().to_owned(),
+                        group_type: group.group_type(),
+                        state: group.state_name(),
+                        members: group.member_count(),
+                        last_commit_ms: 0,
+                        offsets: Vec::new(),
+                    };
+                    for (topic, index, committed) in shard.offsets().of_group(group.group_id()) {
+                        let offset = (index, committed.committed_offset);
+                        match summary.offsets.last_mut() {
+                            Some((last, offsets)) if last == topic => offsets.push(offset),
+                            _ => summary.offsets.push((topic.to_owned(), vec![offset])),
+                        }
+                        summary.last_commit_ms =
+                            summary.last_commit_ms.max(committed.commit_timestamp_ms);
+                    }
+                    summary
                 });
                 groups.collect::<Vec<_>>()
-            });
-            all.extend(self.read_unless_stalled(partition, read).await);
-        }
-        all
-    }
-
-    /// Returns all committed offsets in the loaded shards. May reflect unreplicated state.
-    pub async fn committed_offsets(&self) -> Vec<CommittedGroupOffset> {
-        let mut all = Vec::new();
-        for partition in self.runtime.partitions() {
-            let read = self.runtime.run_now(partition, |shard, _| {
-                let committed =
-                    shard
-                        .offsets()
-                        .iter()
-                        .map(
-                            |(group, topic, partition, committed)| CommittedGroupOffset {
-                                group_id: group.to_owned(),
-                                topic: topic.to_owned(),
-                                partition,
-                                offset: committed.committed_offset,
-                            },
-                        );
-                committed.collect::<Vec<_>>()
             });
             all.extend(self.read_unless_stalled(partition, read).await);
         }

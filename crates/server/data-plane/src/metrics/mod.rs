@@ -49,6 +49,8 @@ pub struct Metrics {
     pub topics: TopicMetrics,
     pub elections: Arc<ElectionCounters>,
     pub recent: Mutex<ScrapeHistory>,
+    /// Held while a scrape reads the groups, so that simultaneous scrapes do not each copy them.
+    pub group_scrape: tokio::sync::Mutex<()>,
     pub next_records: tokio::sync::Mutex<NextRecordCache>,
     connections: Mutex<BTreeMap<Arc<str>, Arc<ListenerMetrics>>>,
 }

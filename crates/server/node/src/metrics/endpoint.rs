@@ -114,18 +114,17 @@ async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
 impl endpoint::MonitoredServer for MetricsSources {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
         // Read `broker` first: it is set last, so if it is present then `node` is too.
-        let (broker, node) = (self.broker.get().cloned(), self.node.get().cloned());
-        let (tls, per_partition) = (self.guard.tls.clone(), self.config.per_partition);
+        let subject = ScrapeTarget {
+            broker: self.broker.get().cloned(),
+            node: self.node.get().cloned(),
+            tls: self.guard.tls.clone(),
+            per_partition: self.config.per_partition,
+            max_group_series: self.config.max_group_series,
+        };
         let (is_wanted, abandoned) = oneshot::channel::<()>();
 
         // A scrape is long and locks partitions, so it gets a thread of its own.
         let scraping = self.requests.spawn_blocking(move || {
-            let subject = ScrapeTarget {
-                node: node.as_deref(),
-                broker: broker.as_deref(),
-                tls: tls.as_deref(),
-                per_partition,
-            };
             Handle::current().block_on(with_stall_protection(async {
                 tokio::select! {
                     biased;

@@ -3,6 +3,7 @@
 mod access;
 mod authentication;
 mod cluster;
+mod group_detail;
 mod groups;
 mod log_offsets;
 mod next_records;
@@ -23,25 +24,32 @@ use ottla_service::exposition::{Exposition, Format};
 /// How long a scrape waits for the Raft thread, whose disk may hang.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) struct ScrapeTarget<'a> {
+pub(super) struct ScrapeTarget {
     /// `None` while the logs are loading.
-    pub(super) node: Option<&'a Node>,
+    pub(super) node: Option<Arc<Node>>,
     /// `None` until the broker has started, and on controller-only nodes.
-    pub(super) broker: Option<&'a Broker>,
-    pub(super) tls: Option<&'a ServerTls>,
+    pub(super) broker: Option<Arc<Broker>>,
+    pub(super) tls: Option<Arc<ServerTls>>,
     pub(super) per_partition: bool,
+    pub(super) max_group_series: usize,
 }
 
 /// Renders all metrics in the given exposition format.
-pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String {
+pub(super) async fn scrape(subject: ScrapeTarget, format: Format) -> String {
     let mut out = Exposition::new(format);
-    if let Some(node) = subject.node {
-        let (now, earlier) = counter_snapshots(node, subject.broker);
+    if let Some(node) = &subject.node {
+        let (now, earlier) = counter_snapshots(node, subject.broker.as_deref());
         write_node_metrics(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
-        authentication::write_certificate_expiry(&mut out, node, subject.tls);
-        if let Some(broker) = subject.broker {
+        authentication::write_certificate_expiry(&mut out, node, subject.tls.as_deref());
+        if let Some(broker) = &subject.broker {
             write_broker_metrics(&mut out, broker, subject.per_partition, &now, &earlier);
-            groups::write_groups(&mut out, broker, subject.per_partition).await;
+            groups::write_groups(
+                &mut out,
+                broker,
+                subject.per_partition,
+                subject.max_group_series,
+            )
+            .await;
         }
     }
     node::write_process_stats(&mut out);

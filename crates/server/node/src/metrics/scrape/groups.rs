@@ -1,15 +1,16 @@
 //! Group and consumer lag metrics. Sources: `GroupCoordinatorMetrics`, kafka_exporter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::TopicPartition;
-use ottla_client::internal::lag::Position;
+use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_coordinator::group::GroupType;
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::coordinators::group::GroupSize;
+use ottla_data_plane::coordinators::group::GroupSummary;
 use ottla_service::exposition::{Exposition, Labels};
 use ottla_wire::common::topic_name;
 
+use super::group_detail::{self, Detail, offset_count};
 use super::{log_offsets, next_records};
 
 /// (metric name suffix, group state, help text) for each classic group gauge.
@@ -57,25 +58,102 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
     ),
 ];
 
-/// Per-partition consumer positions, keyed by (group, topic).
-type GroupPositions<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
+/// A figure that is added up over the partitions of a topic: name suffix, help text and value.
+type TopicSum = (&'static str, &'static str, fn(&Position) -> Option<i64>);
 
-pub(super) async fn write_groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
-    let groups = broker.groups.group_sizes().await;
-    write_group_counts(out, &groups);
-    let sizes = groups.iter().map(|group| {
-        (
-            Labels::one("consumergroup", &group.group_id),
-            group.members as f64,
-        )
-    });
-    out.gauge("kafka_consumergroup_members", "Members of a group.", sizes);
-    write_offsets(out, broker, per_partition).await;
+const TOPIC_SUMS: [TopicSum; 5] = [
+    (
+        "current_offset_sum",
+        "The offsets that a group has committed, added up over the partitions of a topic.",
+        |it| it.committed,
+    ),
+    (
+        "lag_sum",
+        "Records of a topic that a group has not read yet.",
+        offset_lag,
+    ),
+    (
+        "unread_records",
+        "The lag without deleted records. It is 0 if only transaction markers and aborted records \
+         remain.",
+        Position::unread,
+    ),
+    (
+        "deleted_unread_records",
+        "Offsets that were deleted before the group had read them.",
+        |it| it.log.start.map(|_| it.deleted()),
+    ),
+    (
+        "blocked_partitions",
+        "Partitions in which the group waits for an open transaction.",
+        |it| it.log.stable.map(|_| it.is_blocked().into()),
+    ),
+];
+
+/// The label of the groups that have no series of their own. They get only the first two of
+/// [`TOPIC_SUMS`], because alerts on the others would fire whenever a group joins the sum.
+const SUMMED_GROUPS: &str = "__summed_groups";
+
+/// A group's label and detail, one of its topics, and its offsets there by partition.
+type Reader<'a> = (&'a str, Detail, &'a str, &'a [(i32, i64)]);
+type Logs<'a> = BTreeMap<(&'a str, i32), LogOffsets>;
+
+pub(super) async fn write_groups(
+    out: &mut Exposition,
+    broker: &Broker,
+    per_partition: bool,
+    max_series: usize,
+) {
+    let _alone = broker.metrics.group_scrape.lock().await;
+    let summaries = broker.groups.summaries().await;
+    write_group_counts(out, &summaries);
+
+    let groups = group_detail::choose(&summaries, per_partition, max_series, broker.clock.now_ms());
+    let count = |detail| groups.iter().filter(|it| it.1 == detail).count() as f64;
+    let without_partitions = if per_partition {
+        count(Detail::Topics)
+    } else {
+        0.0
+    };
+    out.gauge(
+        "ottla_metrics_summed_groups",
+        "Groups whose series are summed, because of metrics.max.group.series.",
+        [
+            (Labels::one("over", "partitions"), without_partitions),
+            (Labels::one("over", "groups"), count(Detail::Summed)),
+        ],
+    );
+
+    let (mut members, mut readers, mut partitions) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+    for (group, detail) in groups {
+        let label = match detail {
+            Detail::Summed => SUMMED_GROUPS,
+            _ => &group.group_id,
+        };
+        *members.entry(label).or_insert(0.0) += group.members as f64;
+        for (topic, offsets) in &group.offsets {
+            readers.push((label, detail, &**topic, &**offsets));
+            partitions.extend(offsets.iter().map(|it| (&**topic, it.0)));
+        }
+    }
+    let members = members
+        .into_iter()
+        .map(|(group, count)| (Labels::one("consumergroup", group), count));
+    out.gauge(
+        "kafka_consumergroup_members",
+        "Members of a group.",
+        members,
+    );
+
+    let logs = log_offsets::fetch_log_offsets(broker, &partitions).await;
+    write_partition_lag(out, &readers, &logs);
+    look_up_next_records(broker, &readers, &logs, max_series / 2).await;
+    write_topic_lag(out, broker, &readers, &logs).await;
 }
 
-fn write_group_counts(out: &mut Exposition, groups: &[GroupSize]) {
+fn write_group_counts(out: &mut Exposition, groups: &[GroupSummary]) {
     let count = |group_type: GroupType, state: Option<&str>| {
-        let counts = |group: &&GroupSize| {
+        let counts = |group: &&GroupSummary| {
             group.group_type == group_type && state.is_none_or(|state| group.state == state)
         };
         groups.iter().filter(counts).count() as f64
@@ -122,135 +200,123 @@ fn write_group_counts(out: &mut Exposition, groups: &[GroupSize]) {
                 .map(|&state| (Labels::one("state", state), count(group_type, Some(state)))),
         );
     }
+
+    let offsets: usize = groups.iter().map(offset_count).sum();
+    for name in [
+        "kafka_coordinator_group_groupmetadatamanager_numoffsets",
+        "kafka_server_group_coordinator_metrics_offset_count",
+    ] {
+        out.value(name, "Offsets committed by groups.", offsets as f64);
+    }
 }
 
-async fn write_offsets(out: &mut Exposition, broker: &Broker, per_partition: bool) {
-    let offsets = broker.groups.committed_offsets().await;
-    out.value(
-        "kafka_coordinator_group_groupmetadatamanager_numoffsets",
-        "Offsets committed by groups.",
-        offsets.len() as f64,
-    );
-    out.value(
-        "kafka_server_group_coordinator_metrics_offset_count",
-        "Offsets committed by groups.",
-        offsets.len() as f64,
-    );
-    let labels: Vec<Labels> = offsets
-        .iter()
-        .filter(|_| per_partition)
-        .map(|it| {
-            Labels::new([
-                ("consumergroup", it.group_id.as_str()),
-                ("topic", &it.topic),
-                ("partition", &it.partition.to_string()),
-            ])
-        })
-        .collect();
-    let logs = log_offsets::fetch_log_offsets(
-        broker,
-        &offsets
-            .iter()
-            .map(|it| (it.topic.as_str(), it.partition))
-            .collect(),
-    )
-    .await;
-    let (mut readers, mut lags) = (GroupPositions::new(), Vec::new());
-    for it in &offsets {
-        let log = logs
-            .get(&(it.topic.as_str(), it.partition))
-            .copied()
-            .unwrap_or_default();
-        let position = Position {
-            committed: Some(it.offset),
-            log,
-            ..Position::default()
-        };
-        readers
-            .entry((&it.group_id, &it.topic))
-            .or_default()
-            .push((TopicPartition::new(&it.topic, it.partition), position));
-        lags.push(offset_lag(&position));
+fn position(logs: &Logs<'_>, topic: &str, (partition, offset): (i32, i64)) -> Position {
+    Position {
+        committed: Some(offset),
+        log: logs.get(&(topic, partition)).copied().unwrap_or_default(),
+        ..Position::default()
     }
-    out.gauge(
-        "kafka_consumergroup_current_offset",
-        "The offset that a group has committed.",
-        labels.iter().zip(offsets.iter().map(|it| it.offset as f64)),
-    );
-    out.gauge(
-        "kafka_consumergroup_lag",
-        "Records that a group has not read yet.",
-        labels
-            .iter()
-            .zip(&lags)
-            .filter_map(|(labels, lag)| Some((labels, (*lag)? as f64))),
-    );
-    next_records::look_up(broker, readers.values_mut().collect()).await;
-    write_topic_lag(out, &readers, broker.clock.now_ms());
 }
 
 fn offset_lag(position: &Position) -> Option<i64> {
     Some(position.offset_lag()?.max(0))
 }
 
-fn write_topic_lag(out: &mut Exposition, readers: &GroupPositions<'_>, now_ms: i64) {
-    let labels: Vec<Labels> = readers
-        .keys()
-        .map(|&(group, topic)| Labels::new([("consumergroup", group), ("topic", topic)]))
-        .collect();
-    let mut sum = |name: &str, help: &str, figure: fn(&Position) -> Option<i64>| {
-        // Omit the total if any partition's value is unknown, because it would understate the lag.
-        let sums = readers.values().map(|positions| {
-            positions
-                .iter()
-                .map(|(_, it)| Some(figure(it)? as f64))
-                .sum::<Option<f64>>()
-        });
-        out.gauge(
-            &format!("kafka_consumergroup_{name}"),
-            help,
-            labels
-                .iter()
-                .zip(sums)
-                .filter_map(|(labels, sum)| Some((labels, sum?))),
-        );
-    };
-    sum(
-        "current_offset_sum",
-        "The offsets that a group has committed, added up over the partitions of a topic.",
-        |it| it.committed,
+fn write_partition_lag(out: &mut Exposition, readers: &[Reader<'_>], logs: &Logs<'_>) {
+    let mut samples = Vec::new();
+    for &(group, _, topic, offsets) in readers.iter().filter(|it| it.1 == Detail::Partitions) {
+        for &(partition, offset) in offsets {
+            let labels = Labels::new([
+                ("consumergroup", group),
+                ("topic", topic),
+                ("partition", &partition.to_string()),
+            ]);
+            let lag = offset_lag(&position(logs, topic, (partition, offset)));
+            samples.push((labels, offset, lag));
+        }
+    }
+
+    out.gauge(
+        "kafka_consumergroup_current_offset",
+        "The offset that a group has committed.",
+        samples
+            .iter()
+            .map(|(labels, offset, _)| (labels, *offset as f64)),
     );
-    sum(
-        "lag_sum",
-        "Records of a topic that a group has not read yet.",
-        offset_lag,
+    out.gauge(
+        "kafka_consumergroup_lag",
+        "Records that a group has not read yet.",
+        samples
+            .iter()
+            .filter_map(|(labels, _, lag)| Some((labels, (*lag)? as f64))),
     );
-    sum(
-        "unread_records",
-        "The lag without deleted records. It is 0 if only transaction markers and aborted records \
-         remain.",
-        Position::unread,
-    );
-    sum(
-        "deleted_unread_records",
-        "Offsets that were deleted before the group had read them.",
-        |it| it.log.start.map(|_| it.deleted()),
-    );
-    sum(
-        "blocked_partitions",
-        "Partitions in which the group waits for an open transaction.",
-        |it| it.log.stable.map(|_| it.is_blocked().into()),
-    );
-    let ages = readers
-        .values()
-        .map(|positions| Position::max_lag_ms(positions.iter().map(|(_, it)| it), now_ms));
+}
+
+/// Caches the next records of at most `limit` different positions that are behind.
+async fn look_up_next_records(
+    broker: &Broker,
+    readers: &[Reader<'_>],
+    logs: &Logs<'_>,
+    limit: usize,
+) {
+    let (mut wanted, mut seen) = (Vec::new(), BTreeSet::new());
+    for &(_, _, topic, offsets) in readers.iter().filter(|it| it.1 != Detail::Summed) {
+        let mut behind = Vec::new();
+        for &offset in offsets {
+            let position = position(logs, topic, offset);
+            if position.offset_lag() > Some(0) && seen.len() < limit && seen.insert((topic, offset))
+            {
+                behind.push((TopicPartition::new(topic, offset.0), position));
+            }
+        }
+        wanted.push(behind);
+    }
+    next_records::look_up(broker, wanted.iter_mut().collect()).await;
+}
+
+async fn write_topic_lag(
+    out: &mut Exposition,
+    broker: &Broker,
+    readers: &[Reader<'_>],
+    logs: &Logs<'_>,
+) {
+    let cache = broker.metrics.next_records.lock().await;
+    let mut rows = BTreeMap::new();
+    for &(group, detail, topic, offsets) in readers {
+        let mut positions = Vec::new();
+        for &offset in offsets {
+            let mut position = position(logs, topic, offset);
+            let key = (TopicPartition::new(topic, offset.0), position.committed);
+            position.set_log(position.log, cache.positions.get(&key));
+            positions.push(position);
+        }
+
+        let labels = Labels::new([("consumergroup", group), ("topic", topic)]);
+        let (_, sums, age_ms) =
+            rows.entry((group, topic))
+                .or_insert((labels, [Some(0.0); 5], None));
+        for (sum, (_, _, figure)) in sums.iter_mut().zip(TOPIC_SUMS) {
+            // Omit the total if any part is unknown, because it would understate the lag.
+            let parts = positions.iter().map(|it| Some(figure(it)? as f64));
+            *sum = parts.chain([*sum]).sum();
+        }
+        match detail {
+            Detail::Summed => sums[2..].fill(None),
+            _ => *age_ms = Position::max_lag_ms(positions.iter(), broker.clock.now_ms()),
+        }
+    }
+
+    for (at, (name, help, _)) in TOPIC_SUMS.into_iter().enumerate() {
+        let sums = rows
+            .values()
+            .filter_map(|(labels, sums, _)| Some((labels, sums[at]?)));
+        out.gauge(&format!("kafka_consumergroup_{name}"), help, sums);
+    }
     out.gauge(
         "kafka_consumergroup_lag_seconds",
         "The age of the oldest record that a group has not read yet.",
-        labels
-            .iter()
-            .zip(ages)
-            .filter_map(|(labels, ms)| Some((labels, ms? as f64 / 1000.0))),
+        rows.values()
+            .filter_map(|(labels, _, ms)| Some((labels, (*ms)? as f64 / 1000.0))),
     );
 }
 
