@@ -87,19 +87,24 @@ impl TopicMetrics {
         Arc::clone(self.by_topic.write().entry(topic.to_owned()).or_default())
     }
 
-    /// Returns the broker-wide totals (including deleted topics) and the counts per existing topic.
-    pub fn read(
-        &self,
-        exists: impl Fn(&str) -> bool,
-    ) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
-        let mut by_topic = self.by_topic.write();
-        by_topic.retain(|topic, counters| {
+    /// Frees the counters of deleted topics, and keeps their counts in the totals.
+    pub fn remove_deleted(&self, exists: impl Fn(&str) -> bool) {
+        self.by_topic.write().retain(|topic, counters| {
             let exists = exists(topic);
             if !exists {
                 self.deleted.merge_counts(counters);
             }
             exists
         });
+    }
+
+    /// Returns the broker-wide totals (including deleted topics) and the counts per existing topic.
+    pub fn read(
+        &self,
+        exists: impl Fn(&str) -> bool,
+    ) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
+        self.remove_deleted(exists);
+        let by_topic = self.by_topic.read();
         let mut topics: Vec<_> = by_topic
             .iter()
             .map(|(topic, counters)| (topic.clone(), counters.read()))
@@ -118,6 +123,15 @@ impl TopicMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counters_are_freed_without_a_scrape() {
+        let metrics = TopicMetrics::default();
+        add(&metrics.of("gone").messages_in, 4);
+        metrics.remove_deleted(|_| false);
+        let (sum, topics) = metrics.read(|_| true);
+        assert_eq!((sum[0], topics.len()), (4, 0));
+    }
 
     #[test]
     fn a_deleted_topic_counts_only_in_the_total() {

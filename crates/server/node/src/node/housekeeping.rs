@@ -38,6 +38,8 @@ use crate::{backup, balancing};
 
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;
+/// How often the counters of deleted topics are freed.
+const TOPIC_COUNTERS_MS: i64 = 60_000;
 /// Newly written batches in an active segment are read unverified for one to two such intervals.
 const SKIP_VERIFICATION_MS: i64 = 5 * 60_000;
 
@@ -182,6 +184,10 @@ pub(super) fn start(
         log_dirs
             .set_producer_id_expiration_ms(i64::from(broker.config().producer_id_expiration_ms));
         log_dirs.remove_expired_producers();
+    });
+    every(TOPIC_COUNTERS_MS, TOPIC_COUNTERS_MS, |broker| {
+        let exists = |topic: &str| broker.image().topics.topic(topic).is_some();
+        broker.metrics.topics.remove_deleted(exists);
     });
     broker
         .replicas
