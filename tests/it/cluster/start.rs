@@ -108,6 +108,36 @@ async fn one_command_runs_three_nodes() {
     replicas_are_equal(&[dir.path().to_owned()]);
 }
 
+#[tokio::test]
+async fn nodes_have_consecutive_metrics_ports_and_stop_if_one_is_taken() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = taken.local_addr().expect("bound").port();
+    // The first node asks for the port before the taken one.
+    let first = format!("--override=metrics.listener=127.0.0.1:{}", port - 1);
+    let serve = command(&[
+        "--nodes",
+        "2",
+        "--ephemeral",
+        "--listen",
+        "127.0.0.1:0",
+        &first,
+    ]);
+    let mut serve = tokio::process::Command::from(serve);
+    let output = tokio::time::timeout(TIMEOUT, serve.kill_on_drop(true).output())
+        .await
+        .expect("it ends")
+        .expect("it runs");
+
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    assert!(errors.contains("failed to start"), "{errors}");
+    // Another program may have the first node's port, which ends the start as well.
+    assert!(
+        errors.contains(&format!("127.0.0.1:{port}")) || errors.contains("node 1 failed"),
+        "{errors}"
+    );
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn nodes_under_nohup_outlive_their_terminal() {

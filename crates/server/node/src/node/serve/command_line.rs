@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use ottla_control_plane::config::METRICS_LISTENER;
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::is_secret;
 use ottla_controller::topic_policy;
@@ -325,12 +326,21 @@ impl Options {
         }
     }
 
-    pub(super) fn args_for_nodes(&self) -> Vec<String> {
-        let mut words: Vec<String> = self
-            .overrides
-            .iter()
-            .flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")])
-            .collect();
+    /// Returns the arguments for the node `id` of a local cluster.
+    pub(super) fn args_for_node(&self, id: u16) -> Vec<String> {
+        let mut words = Vec::new();
+        for (key, value) in &self.overrides {
+            // The nodes serve their metrics on consecutive ports, as they do their clients.
+            let value = if key == METRICS_LISTENER
+                && let Some((host, port)) = value.trim().rsplit_once(':')
+                && let Ok(port @ 1..) = port.parse::<u16>()
+            {
+                &format!("{host}:{}", u32::from(port) + u32::from(id) - 1)
+            } else {
+                value
+            };
+            words.extend(["--override".to_owned(), format!("{key}={value}")]);
+        }
         if self.json_log {
             words.extend(["--log-format", "json"].map(str::to_owned));
         }

@@ -223,9 +223,8 @@ async fn supervise(
                 }
                 Some(Event::Ended { id, status }) => {
                     running.remove(&id);
-                    // With `--topics`, the other nodes may need this node before they can create
-                    // the topics.
-                    if options.topics.is_some() && !addresses.contains_key(&id) {
+                    // Without this node, the cluster would never be reported as ready.
+                    if !addresses.contains_key(&id) {
                         break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
                     }
                     let node = &nodes[usize::from(id) - 1];
@@ -299,7 +298,7 @@ fn start(
         .arg("--config")
         .arg(node.properties_file())
         .arg("--until-stdin-ends")
-        .args(options.args_for_nodes());
+        .args(options.args_for_node(node.id));
     if let Some(topics) = &options.topics {
         command.arg("--topics").arg(topics);
     }
