@@ -13,6 +13,11 @@ use tokio::net::{TcpListener, TcpSocket};
 
 /// How many ports are tried to find one that is free at every address.
 const FREE_PORT_ATTEMPTS: u32 = 20;
+/// Limits the kernel memory of a client that does not read. Bytes in flight do not count, so this
+/// does not limit the throughput over a long distance, as a small send buffer would. Below a
+/// consumer's default fetch of one partition, the extra wake-ups cost noticeable CPU time.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 1 << 20;
 
 /// Listening socket options. Accepted connections inherit the buffer sizes.
 #[derive(Clone, Copy, Debug)]
@@ -257,6 +262,10 @@ fn bind(
     socket.set_reuseaddr(reuses_address)?;
     if let Some(size) = options.send_buffer_bytes {
         socket.set_send_buffer_size(size)?;
+    } else {
+        // Some sandboxes lack this option, and the listener works without it.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
     }
     if let Some(size) = options.receive_buffer_bytes {
         socket.set_recv_buffer_size(size)?;
@@ -274,6 +283,18 @@ mod tests {
         send_buffer_bytes: None,
         receive_buffer_bytes: None,
     };
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn accepted_connections_limit_their_unsent_bytes() {
+        let reserved = open("127.0.0.1", 0, OPTIONS).await.expect("a port");
+        let listener = reserved.into_iter().next().expect("a socket").listen();
+        let listener = listener.expect("it listens");
+        let _client = TcpStream::connect(listener.local_addr().expect("bound")).expect("connected");
+        let (accepted, _) = listener.accept().await.expect("accepted");
+        let limit = socket2::SockRef::from(&accepted).tcp_notsent_lowat();
+        assert_eq!(limit.expect("the option"), MAX_UNSENT_BYTES);
+    }
 
     fn address(text: &str) -> SocketAddr {
         text.parse().expect("an address")
