@@ -19,6 +19,7 @@ use super::store::{
     BackupError, Result, Store, backup_error, last_version_number, next_version_number,
     retry_if_replaced,
 };
+use super::superseded::expired_versions;
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
@@ -191,7 +192,7 @@ impl MetadataBackup {
             metadata_object_name(cluster_id, image.provenance.offset),
             self.time_ms,
         );
-        let mut versions = store.list(&metadata_folder(cluster_id)).await?;
+        let (versions, mut times) = store.list_with_times(&metadata_folder(cluster_id)).await?;
         if last_version_number(&versions) > image.provenance.offset {
             return Ok(None);
         }
@@ -213,9 +214,12 @@ impl MetadataBackup {
             == (&self.records, &self.withheld, &self.deleted);
         if !is_known && previous_name != name {
             store.put(&name, &self).await?;
-            versions.retain(|version| *version != previous_name && *version != name);
-            store.delete(&versions).await?;
+            times.insert(name, now_ms);
         }
+        store
+            .delete(&expired_versions(&times, &previous_name, now_ms))
+            .await?;
+
         Ok(Some(
             self.deleted
                 .iter()
@@ -370,7 +374,7 @@ impl Checkpoint {
         grace_ms: i64,
     ) -> Result<()> {
         let folder = positions_folder(cluster_id, broker_id);
-        let mut versions = store.list(&folder).await?;
+        let (versions, mut times) = store.list_with_times(&folder).await?;
         let (previous_name, previous) = store
             .newest::<Checkpoint>(&versions)
             .await?
@@ -394,14 +398,13 @@ impl Checkpoint {
             now_ms.saturating_sub(*since_ms) <= grace_ms
                 && !present.contains(&(it.topic_id, it.partition))
         });
+
+        let name = format!("{folder}{:020}", next_version_number(&versions, now_ms));
+        store.put(&name, &self).await?;
+        times.insert(name, now_ms);
         store
-            .put(
-                &format!("{folder}{:020}", next_version_number(&versions, now_ms)),
-                &self,
-            )
-            .await?;
-        versions.retain(|version| *version != previous_name);
-        store.delete(&versions).await
+            .delete(&expired_versions(&times, &previous_name, now_ms))
+            .await
     }
 }
 

@@ -14,13 +14,13 @@ use ottla_log::storage::log::{FetchIsolation, Log};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;
 use super::store::{
     Result, Store, backup_error, last_version_number, next_version_number, run_blocking,
 };
+use super::superseded::{ModifiedTimes, expired_versions};
 
 const READ_BYTES: usize = 1 << 20;
 const TARGET_OBJECT_BYTES: usize = 4 << 20;
@@ -219,6 +219,13 @@ impl BackupIndex {
             versions.retain(|version| *version < name);
         }
         let Some(index) = incomplete else {
+            if !names.is_empty() {
+                warnings.push(format!(
+                    "{} has records but no index, so that partition is restored empty; if this is \
+                     a copy of the bucket, copy that folder again",
+                    store.url(&folder(topic_id, partition))
+                ));
+            }
             return Ok(None);
         };
         let mut growing = IndexBuilder::starting_at(index.log_start_offset);
@@ -531,12 +538,48 @@ pub(super) fn writer_epoch(name: &str) -> Option<i32> {
     name.rsplit('/').next()?.split('-').next()?.parse().ok()
 }
 
+fn is_index(name: &str) -> bool {
+    name.rsplit('-').nth(1) == Some("index")
+}
+
 fn filter_index_names(names: &[String]) -> Vec<String> {
     names
         .iter()
-        .filter(|name| name.rsplit('-').nth(1) == Some("index"))
+        .filter(|name| is_index(name))
         .cloned()
         .collect()
+}
+
+/// Deletes the expired indexes among `objects`, and the pieces that no other index lists. `sound`
+/// is the newest index that is known to be intact.
+async fn delete_superseded(
+    store: &Store,
+    objects: ModifiedTimes,
+    sound: &str,
+    is_rewritten: bool,
+    now_ms: i64,
+) -> Result<()> {
+    let (indexes, mut unused): (ModifiedTimes, _) =
+        objects.into_iter().partition(|(name, _)| is_index(name));
+    let expired = expired_versions(&indexes, sound, now_ms);
+
+    // Finding unused pieces takes a request for each index. Only a rewrite adds many of them, and
+    // the expiry of the oldest index removes the last ones.
+    if is_rewritten || expired.first() == indexes.keys().next() {
+        for name in indexes.keys().filter(|name| !expired.contains(name)) {
+            match store.get::<BackupIndex>(name).await {
+                Ok(index) => index.pieces.iter().for_each(|piece| {
+                    unused.remove(piece);
+                }),
+                Err(error) if error.is_unavailable() || name == sound => return Err(error),
+                // No restore can use an index that is damaged, or whose key is retired.
+                Err(_) => {}
+            }
+        }
+        store.delete(&Vec::from_iter(unused.into_keys())).await?;
+    }
+
+    store.delete(&expired).await
 }
 
 /// Backs up a leader's log to its last stable offset, including the broker's `known` tail. Returns
@@ -552,7 +595,7 @@ pub(super) async fn back_up(
 ) -> Result<Option<LogTail>> {
     let key = (topic_id, log.topic_partition().partition);
     let folder = folder(topic_id, key.1);
-    let mut names = store.list(&folder).await?;
+    let (names, mut times) = store.list_with_times(&folder).await?;
     if names
         .last()
         .is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1))
@@ -567,12 +610,6 @@ pub(super) async fn back_up(
         .await?
         .sound
         .unwrap_or_default();
-    let kept: BTreeSet<String> = previous
-        .pieces
-        .iter()
-        .chain([&previous_name])
-        .cloned()
-        .collect_set();
     let known = known.filter(|tail| tail.base == previous_name && tail.has_changes());
     let previous = previous.with_tail(known);
     // Internal topics are exempt, because new coordinator records supersede the old ones.
@@ -600,6 +637,7 @@ pub(super) async fn back_up(
         return Ok(None);
     }
     if continues && end_offset == previous.end_offset && known.is_none() {
+        delete_superseded(store, times, &previous_name, false, now_ms).await?;
         return Ok(Some(LogTail::after(key, previous_name, previous)));
     }
     let mut growing = if continues {
@@ -631,8 +669,8 @@ pub(super) async fn back_up(
     };
     let name = index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms));
     store.put(&name, &index).await?;
-    names.retain(|name| !kept.contains(name));
-    store.delete(&names).await?;
+    times.insert(name.clone(), now_ms);
+    delete_superseded(store, times, &previous_name, !continues, now_ms).await?;
     Ok(Some(LogTail::after(key, name, index)))
 }
 

@@ -26,6 +26,7 @@ pub mod retention;
 mod schemas;
 pub mod sources;
 mod store;
+mod superseded;
 pub mod tails;
 pub mod topic;
 pub mod unknown;

@@ -9,6 +9,7 @@ use futures_util::stream::{FuturesOrdered, StreamExt};
 use ottla_object_storage::Condition;
 
 use super::format::{self, BackupCodec, FrameError};
+use super::superseded::ModifiedTimes;
 use crate::{RemoteError, RemoteStorage};
 
 const MAX_OBJECT_BYTES: u64 = 2 << 30;
@@ -145,13 +146,18 @@ impl Store {
 
     /// Returns the sorted names that begin with `prefix`, without files such as `.DS_Store`.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
+        Ok(self.list_with_times(prefix).await?.0)
+    }
+
+    /// Like [`Store::list`], and also returns when each object was written.
+    pub(super) async fn list_with_times(
+        &self,
+        prefix: &str,
+    ) -> Result<(Vec<String>, ModifiedTimes)> {
         let (objects, root) = (
             self.storage.bucket().list(&self.key(prefix)).await?,
             self.key(""),
         );
-        let names = objects
-            .iter()
-            .filter_map(|object| object.key.strip_prefix(&root));
         let is_ours = |name: &&str| {
             name.rsplit('/')
                 .next()
@@ -159,7 +165,12 @@ impl Store {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
-        Ok(names.filter(is_ours).map(str::to_owned).collect())
+        let times = ModifiedTimes::from_iter(objects.iter().filter_map(|object| {
+            let name = object.key.strip_prefix(&root).filter(is_ours)?;
+            Some((name.to_owned(), object.modified_ms))
+        }));
+
+        Ok((times.keys().cloned().collect(), times))
     }
 
     pub(super) async fn get<T: BackupCodec>(&self, name: &str) -> Result<T> {

@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
+use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::log::{Log, LogOptions};
 use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use ottla_wire::common::clock::SystemClock;
@@ -11,6 +13,7 @@ use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
 use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::{any, proptest};
 
+use super::cluster::{Backup, Checkpoint, MetadataBackup};
 use super::format::{self, FrameError};
 use super::logs::BackupIndex;
 use super::partition::RestoredPartition;
@@ -99,15 +102,12 @@ impl Leader {
     }
 
     async fn back_up(&self, epoch: i32) -> bool {
+        self.back_up_at(epoch, self.log.log_end_offset()).await
+    }
+
+    async fn back_up_at(&self, epoch: i32, now_ms: i64) -> bool {
         self.tails
-            .back_up(
-                &self.store,
-                &self.log,
-                TOPIC_ID,
-                epoch,
-                self.log.log_end_offset(),
-                &|| true,
-            )
+            .back_up(&self.store, &self.log, TOPIC_ID, epoch, now_ms, &|| true)
             .await
             .is_ok()
     }
@@ -253,6 +253,7 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
         assert_eq!(new.stored().await, records.map(|(offset, _)| offset));
         new.write(batch_at(new.log.log_end_offset(), 1));
         assert!(new.back_up(1).await);
+        assert!(new.back_up_at(1, i64::MAX).await);
         assert!(
             memory
                 .objects()
@@ -298,4 +299,113 @@ async fn a_backup_does_not_need_a_retired_key() {
         assert!(leader.back_up(0).await);
     }
     assert_eq!(leader.stored().await, [0, 1, 2, 3]);
+}
+
+/// Returns a bucket, and the time that it gives to new objects.
+fn memory_with_clock() -> (Memory, Arc<AtomicI64>) {
+    let (memory, time) = (Memory::new(), Arc::new(AtomicI64::new(0)));
+    let clock = Arc::clone(&time);
+    memory.set_clock(move || clock.load(Ordering::Relaxed));
+    (memory, time)
+}
+
+/// Returns a bucket with those of the `listed` objects that `memory` still has.
+fn copy_listed(memory: &Memory, listed: &BTreeMap<String, Bytes>) -> Memory {
+    let copy = Memory::new();
+    for (key, bytes) in memory.objects() {
+        if listed.contains_key(&key) {
+            copy.insert(&key, bytes);
+        }
+    }
+    copy
+}
+
+#[tokio::test]
+async fn a_slow_copy_has_the_backups_that_it_listed() {
+    let (memory, time) = memory_with_clock();
+    let leader = Leader::with_store(&memory);
+    let mut listed = BTreeMap::new();
+    for minute in 0..10 {
+        let now_ms = minute * 60_000;
+        time.store(now_ms, Ordering::Relaxed);
+        if minute >= 3 {
+            // A log that has shrunk is backed up again from its start.
+            leader
+                .log
+                .truncate_fully_and_start_at(10 * minute)
+                .expect("emptied");
+        }
+        for _ in 0..2 {
+            leader.write(batch_at(leader.log.log_end_offset(), 0));
+        }
+        assert!(leader.back_up_at(0, now_ms).await);
+
+        let mut image = MetadataImage::default();
+        image.provenance.offset = minute;
+        let metadata = MetadataBackup {
+            time_ms: now_ms,
+            withheld: vec![minute.to_string()],
+            ..Default::default()
+        };
+        metadata
+            .save(&leader.store, "c", &image, 0)
+            .await
+            .expect("saved");
+        let configs = vec![("minute".to_owned(), minute.to_string())];
+        let checkpoint = Checkpoint::new(Vec::new(), Vec::new(), configs, now_ms);
+        checkpoint
+            .save(&leader.store, "c", 1, 0)
+            .await
+            .expect("saved");
+        if minute == 1 {
+            listed = memory.objects();
+        }
+    }
+
+    let copy = Leader::with_store(&copy_listed(&memory, &listed));
+    assert_eq!(copy.stored().await, [0, 1, 2, 3]);
+    let backup = Backup::load(&copy.store, "c").await.expect("a backup");
+    assert_eq!(backup.metadata.withheld, ["1"]);
+    assert_eq!(backup.configs[&1][0].1, "1");
+
+    // A copy that has only the pieces is reported.
+    listed.retain(|key, _| !key.contains("-index-"));
+    let copy = Leader::with_store(&copy_listed(&memory, &listed));
+    let mut warnings = Vec::new();
+    let index = BackupIndex::load(&copy.store, &BTreeMap::new(), TOPIC_ID, 0, &mut warnings).await;
+    assert!(index.expect("read").is_none());
+    assert!(
+        warnings[0].contains("has records but no index"),
+        "{warnings:?}"
+    );
+}
+
+#[tokio::test]
+async fn superseded_pieces_are_bounded_and_gone_after_a_day() {
+    let (memory, time) = memory_with_clock();
+    let leader = Leader::with_store(&memory);
+    let count = |kind: &str| {
+        memory
+            .objects()
+            .keys()
+            .filter(|key| key.contains(kind))
+            .count()
+    };
+    for round in 0..100 {
+        let now_ms = round * 300_000;
+        time.store(now_ms, Ordering::Relaxed);
+        leader
+            .log
+            .truncate_fully_and_start_at(10 * round)
+            .expect("emptied");
+        (0..2).for_each(|at| leader.write(batch_at(10 * round + at, 0)));
+        assert!(leader.back_up_at(0, now_ms).await);
+        assert_eq!(count("-piece-"), count("-index-"));
+        assert!(count("-piece-") <= 20);
+    }
+
+    // The periodic check deletes them although the log has not changed.
+    assert!(leader.back_up_at(0, 40 * 3_600_000).await);
+    assert_eq!((count("-index-"), count("-piece-")), (2, 2));
+    assert_eq!(leader.stored().await, [990, 991]);
 }
