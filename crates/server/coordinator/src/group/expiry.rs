@@ -27,6 +27,11 @@ impl GroupShard {
         };
         for group in self.groups.values() {
             let group_id = group.group_id();
+            // The topics of a member's regular expression are not known yet.
+            if self.resolving.contains(group_id) {
+                continue;
+            }
+
             let mut all_expired = !self.offsets.has_pending(group_id);
             for (topic, partition, offset) in self.offsets.of_group(group_id) {
                 let expired = group.is_offset_expired(

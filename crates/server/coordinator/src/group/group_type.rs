@@ -226,14 +226,19 @@ impl Group {
         now_ms: i64,
         retention_ms: i64,
     ) -> bool {
-        match self {
-            Group::Classic(group) => group.is_offset_expired(topic, offset, now_ms, retention_ms),
-            Group::Consumer(_) | Group::Streams(_) => {
-                !self.is_subscribed_to_topic(topic)
-                    && offset.has_expired(offset.commit_timestamp_ms, now_ms, retention_ms)
+        let empty_since_ms = match self {
+            Group::Classic(group) => {
+                return group.is_offset_expired(topic, offset, now_ms, retention_ms);
             }
-            Group::Share(_) => false,
-        }
+            Group::Consumer(group) => group.empty_since_ms,
+            Group::Streams(group) => group.empty_since_ms,
+            Group::Share(_) => return false,
+        };
+        let since_ms = empty_since_ms
+            .unwrap_or(i64::MIN)
+            .max(offset.commit_timestamp_ms);
+
+        !self.is_subscribed_to_topic(topic) && offset.has_expired(since_ms, now_ms, retention_ms)
     }
 
     /// Returns whether the group is removed when it has neither members nor offsets. The offsets of

@@ -27,6 +27,7 @@ mod classic_group;
 pub(crate) mod committed;
 pub mod config;
 pub mod consumer;
+mod empty_since;
 mod expiry;
 mod group_type;
 mod join;
@@ -494,7 +495,7 @@ impl GroupShard {
                 self.fence_consumer_member(now, group_id, member_id, reason)
             }
             Some(Group::Share(_)) => self.fence_share_member(group_id, member_id, reason),
-            Some(Group::Streams(_)) => self.fence_streams_member(group_id, member_id, reason),
+            Some(Group::Streams(_)) => self.fence_streams_member(now, group_id, member_id, reason),
             Some(Group::Classic(_)) | None => Effects::default(),
         }
     }
@@ -514,7 +515,7 @@ impl GroupShard {
             // Share group members never have to revoke partitions.
             Some(Group::Classic(_) | Group::Share(_)) | None => Effects::default(),
             Some(Group::Streams(_)) => {
-                self.end_streams_rebalance(group_id, member_id, member_epoch)
+                self.end_streams_rebalance(now, group_id, member_id, member_epoch)
             }
         }
     }

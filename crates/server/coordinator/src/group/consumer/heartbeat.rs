@@ -22,6 +22,7 @@ use super::{
     consumer_subscription_type, records,
 };
 use crate::group::config::GroupCoordinatorConfig;
+use crate::group::empty_since;
 use crate::group::modern::target_assignment::TargetAssignment;
 use crate::group::modern::{
     LEAVE_GROUP_STATIC_MEMBER_EPOCH, MemberState, ModernMember, SubscriptionType, TopicPartitions,
@@ -604,9 +605,8 @@ impl GroupShard {
                 .push(records::group_epoch(group_id, epoch, hash));
             if members.len() == group.common.members().len() {
                 // Timestamp 0 lets the next member to join skip the assignment interval.
-                effects
-                    .records
-                    .push(records::target_assignment_metadata(group_id, epoch, 0));
+                let target = records::target_assignment_metadata(group_id, epoch, 0);
+                effects.records.push(empty_since::add(target, now.wall_ms));
             }
         }
         // The members' timers stay scheduled. If the write fails, the members still exist;

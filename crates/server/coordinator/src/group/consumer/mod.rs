@@ -86,6 +86,8 @@ pub struct ConsumerGroup {
     resolved_regexes: BTreeMap<String, ResolvedRegex>,
     /// The log has a subscription metadata record from Kafka 4.0 or earlier, which must be removed.
     has_subscription_metadata_record: bool,
+    /// When the last member left, unless there is a newer target assignment.
+    pub(super) empty_since_ms: Option<i64>,
 }
 
 impl ConsumerGroup {
@@ -100,6 +102,7 @@ impl ConsumerGroup {
             subscribed_regexes: BTreeMap::new(),
             resolved_regexes: BTreeMap::new(),
             has_subscription_metadata_record: false,
+            empty_since_ms: None,
         }
     }
 

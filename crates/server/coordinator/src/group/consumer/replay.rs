@@ -13,7 +13,7 @@ use super::{
 };
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
-use crate::group::{Group, GroupShard, GroupType};
+use crate::group::{Group, GroupShard, GroupType, empty_since};
 
 impl GroupShard {
     /// Applies a record of a consumer group, and ignores other records.
@@ -105,6 +105,7 @@ impl ConsumerGroup {
             GroupRecord::ConsumerGroupTargetAssignmentMetadata(_, Some(value)) => {
                 self.common.assignment_epoch = value.assignment_epoch;
                 self.common.assignment_timestamp_ms = value.assignment_timestamp;
+                self.empty_since_ms = empty_since::read(&value.unknown_tagged_fields);
             }
             GroupRecord::ConsumerGroupTargetAssignmentMetadata(_, None) => {
                 self.common.assignment_epoch = -1;

@@ -65,6 +65,8 @@ pub struct StreamsGroup {
     pub assignment_epoch: i32,
     /// When the assignment was computed, in milliseconds since 1970, or 0 if unknown.
     pub(super) assignment_timestamp_ms: i64,
+    /// When the last member left, unless there is a newer target assignment.
+    pub(in crate::group) empty_since_ms: Option<i64>,
     pub(super) target_assignment: BTreeMap<String, Tasks>,
     topology: Option<StreamsTopology>,
     owners: TaskOwners,
@@ -108,6 +110,7 @@ impl StreamsGroup {
             members: BTreeMap::new(),
             assignment_epoch: INITIAL_EPOCH,
             assignment_timestamp_ms: 0,
+            empty_since_ms: None,
             target_assignment: BTreeMap::new(),
             topology: None,
             owners: TaskOwners::default(),

@@ -22,6 +22,7 @@ use super::task_offsets::TaskOffsets;
 use super::tasks::{Tasks, to_response};
 use super::topology::{StreamsTopology, topology_value};
 use super::{StreamsError, StreamsGroup, endpoints, identity, reconcile, records};
+use crate::group::empty_since;
 use crate::group::modern::{
     LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS,
 };
@@ -169,7 +170,7 @@ impl GroupShard {
     ) -> (StreamsHeartbeatAnswer, Effects) {
         let answer = match request.member_epoch {
             LEAVE_GROUP_MEMBER_EPOCH | LEAVE_GROUP_STATIC_MEMBER_EPOCH => {
-                self.streams_group_leave(&request)
+                self.streams_group_leave(now, &request)
             }
             _ => self.streams_group_member_heartbeat(now, client, request),
         };
@@ -617,6 +618,7 @@ impl GroupShard {
 
     fn streams_group_leave(
         &mut self,
+        now: Now,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<(StreamsHeartbeatAnswer, Vec<GroupRecord>), StreamsError> {
         let group = self.streams_group_mut(&request.group_id)?;
@@ -641,7 +643,7 @@ impl GroupShard {
                 &identity::mark_temporarily_left(member),
             )]
         } else {
-            self.remove_streams_member(&request.group_id, &request.member_id)
+            self.remove_streams_member(now, &request.group_id, &request.member_id)
         };
         Ok((
             StreamsHeartbeatAnswer {
@@ -673,7 +675,12 @@ impl GroupShard {
     }
 
     /// Returns the records that remove a member, or none if there is no such member.
-    fn remove_streams_member(&mut self, group_id: &str, member_id: &str) -> Vec<GroupRecord> {
+    fn remove_streams_member(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        member_id: &str,
+    ) -> Vec<GroupRecord> {
         let Ok(group) = self.streams_group(group_id) else {
             return Vec::new();
         };
@@ -690,11 +697,8 @@ impl GroupShard {
         ));
         if group.members().len() == 1 {
             // Timestamp 0 lets the next member to join skip the assignment interval.
-            records.push(records::target_assignment_metadata(
-                group_id,
-                group.group_epoch + 1,
-                0,
-            ));
+            let target = records::target_assignment_metadata(group_id, group.group_epoch + 1, 0);
+            records.push(empty_since::add(target, now.wall_ms));
         }
         records
     }
@@ -702,11 +706,12 @@ impl GroupShard {
     /// Fences a member whose session has expired, or which missed another deadline.
     pub(in crate::group) fn fence_streams_member(
         &mut self,
+        now: Now,
         group_id: &str,
         member_id: &str,
         reason: &str,
     ) -> Effects {
-        let records = self.remove_streams_member(group_id, member_id);
+        let records = self.remove_streams_member(now, group_id, member_id);
         if !records.is_empty() {
             tracing::info!(
                 group = group_id,
@@ -721,6 +726,7 @@ impl GroupShard {
     /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
     pub(in crate::group) fn end_streams_rebalance(
         &mut self,
+        now: Now,
         group_id: &str,
         member_id: &str,
         member_epoch: i32,
@@ -732,6 +738,7 @@ impl GroupShard {
             .map(|member| member.member_epoch);
         match epoch {
             Some(epoch) if epoch == member_epoch => self.fence_streams_member(
+                now,
                 group_id,
                 member_id,
                 "it did not revoke its tasks within the rebalance timeout",

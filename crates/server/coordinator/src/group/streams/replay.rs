@@ -13,7 +13,7 @@ use super::member::StreamsGroupMember;
 use super::tasks::Tasks;
 use super::topology::StreamsTopology;
 use crate::group::records::GroupRecord;
-use crate::group::{Group, GroupShard, GroupType};
+use crate::group::{Group, GroupShard, GroupType, empty_since};
 
 impl GroupShard {
     pub(in crate::group) fn replay_streams_group(&mut self, record: GroupRecord) {
@@ -94,6 +94,9 @@ impl StreamsGroup {
                 self.remove_member(&key.member_id)
             }
             GroupRecord::StreamsGroupTargetAssignmentMetadata(_, value) => {
+                self.empty_since_ms = value
+                    .as_ref()
+                    .and_then(|value| empty_since::read(&value.unknown_tagged_fields));
                 (self.assignment_epoch, self.assignment_timestamp_ms) = value
                     .map_or((-1, 0), |value| {
                         (value.assignment_epoch, value.assignment_timestamp)

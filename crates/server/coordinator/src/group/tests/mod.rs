@@ -244,6 +244,19 @@ impl Harness {
         };
     }
 
+    /// Asserts that the group `g` keeps its offsets for a week from now, also if its coordinator
+    /// restarts meanwhile, and no longer.
+    pub(super) fn assert_offsets_last_a_week(mut self) {
+        const DAY_MS: u64 = 24 * 3_600_000;
+        for _ in 0..2 {
+            self = self.restarted();
+            self.advance(3 * DAY_MS + DAY_MS / 4);
+            assert!(self.shard.offsets().has_any("g"));
+        }
+        self.advance(DAY_MS);
+        assert!(!self.shard.offsets().has_any("g") && self.shard.group("g").is_none());
+    }
+
     pub(super) fn waiter(&mut self) -> WaiterId {
         self.waiters += 1;
         WaiterId(self.waiters)

@@ -637,6 +637,43 @@ fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
     assert!(!h.shard.offsets().has_any("g"));
 }
 
+/// Returns a group whose member `a` has committed an offset of `foo` a month ago.
+fn group_with_old_offset() -> Harness {
+    let mut h = harness();
+    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut request = h.commit_request("a", 2, "foo", 0, 5);
+    request.topics[0].topic_id = FOO;
+    assert_eq!(h.commit(&request), Ok(0));
+    h.now.wall_ms += 30 * 24 * 3_600_000;
+    h
+}
+
+#[test]
+fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
+    let mut h = group_with_old_offset();
+    h.heartbeat_ok(leave_heartbeat("a", -1));
+    h.assert_offsets_last_a_week();
+
+    // The member's session expires.
+    group_with_old_offset().assert_offsets_last_a_week();
+}
+
+#[test]
+fn old_offsets_stay_while_a_new_members_regex_is_resolved() {
+    let mut h = group_with_old_offset();
+    h.heartbeat_ok(leave_heartbeat("a", -1));
+    let request = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_regex: Some("fo+".to_owned()),
+        ..join_heartbeat("b", &[])
+    };
+    let (_, effects) = h
+        .shard
+        .consumer_group_heartbeat(h.now, &h.client(), request);
+    h.apply(effects);
+
+    assert!(h.shard.expire_offsets(h.now).records.is_empty());
+}
+
 #[test]
 fn group_state_survives_coordinator_restart() {
     let mut h = harness();

@@ -1011,3 +1011,18 @@ pub(super) fn without_soft_state(group: &StreamsGroup) -> StreamsGroup {
     group.endpoint_information_epoch = 0;
     group
 }
+
+#[test]
+fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
+    for leaves in [true, false] {
+        let (mut h, mut clients) = (harness(0), [Client::new("a", "p")]);
+        run_until_stable(&mut h, &mut clients);
+        commit(&mut h, "a", clients[0].epoch, 0).expect("a member");
+        h.now.wall_ms += 30 * 24 * 3_600_000;
+        if leaves {
+            assert_eq!(send(&mut h, clients[0].leaving(-1)).response.error_code, 0);
+        }
+
+        h.assert_offsets_last_a_week();
+    }
+}
