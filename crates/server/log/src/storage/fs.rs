@@ -12,7 +12,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
@@ -658,6 +658,20 @@ pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
         stat.f_blocks.saturating_mul(stat.f_frsize),
         stat.f_bavail.saturating_mul(stat.f_frsize),
     ))
+}
+
+/// Returns the device that holds `path`, if its file system is XFS.
+pub(super) fn xfs_device(path: &Path) -> Option<u64> {
+    let _call = Call::begin_fast(path).ok()?;
+    let is_xfs = rustix::fs::statfs(path).ok()?.f_type == 0x5846_5342; // XFS_SUPER_MAGIC
+    Some(fs::metadata(path).ok().filter(|_| is_xfs)?.dev())
+}
+
+/// Returns the bytes that are allocated beyond the end of a file, if it is on `device`.
+pub(super) fn preallocated_bytes(file: &File, device: u64) -> Option<u64> {
+    const LARGEST_BLOCK_BYTES: u64 = 64 << 10;
+    let found = file.metadata().ok().filter(|it| it.dev() == device)?;
+    (found.blocks() * 512).checked_sub(found.len().next_multiple_of(LARGEST_BLOCK_BYTES))
 }
 
 /// Returns `path` with `suffix` appended to its name.

@@ -47,6 +47,18 @@ fn open_files() -> &'static OpenFiles {
     OPEN_FILES.with(|files| *files)
 }
 
+/// Returns the bytes that are allocated beyond the ends of the open files on `device`.
+pub(super) fn preallocated_bytes(device: u64) -> u64 {
+    let slots = open_files().queue.lock().clone();
+    let of_slot = |slot: &Weak<FileSlot>| {
+        // A locked slot may be waiting for a hung disk.
+        let file = slot.upgrade()?.state.try_lock()?.file.clone()?;
+        fs::preallocated_bytes(&file, device)
+    };
+
+    slots.iter().filter_map(of_slot).sum()
+}
+
 /// The open files, oldest first, and their maximum number.
 struct OpenFiles {
     limit: usize,
@@ -278,6 +290,24 @@ mod tests {
                 .filter(|&n| is_open(&self.files[n]))
                 .collect()
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_blocks_beyond_the_end_of_a_file_count_as_preallocated() {
+        use std::os::unix::fs::MetadataExt;
+
+        let dir = fs::faults::dir_in_memory();
+        let lazy = LazyFile::new(dir.path().join("log"));
+        let file = lazy.open_or_create().expect("created");
+        let device = file.metadata().expect("read").dev();
+        fs::write_at(&file, lazy.path(), &[1; 100_000], 0).expect("written");
+        assert_eq!(preallocated_bytes(device), 0);
+
+        rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, 8 << 20)
+            .expect("allocated");
+        assert_eq!(preallocated_bytes(device), (8 << 20) - (128 << 10));
+        assert_eq!(preallocated_bytes(device + 1), 0);
     }
 
     #[test]

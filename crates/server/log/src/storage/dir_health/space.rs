@@ -1,9 +1,12 @@
 //! Keeps the last megabytes of a disk free of records, so that a full broker can still store
 //! metadata, write checkpoints, apply retention and start.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
+
+use crate::storage::{fs, open_files};
 
 const MAX_RESERVED_BYTES: u64 = 32 << 20;
 /// The free space is checked at least once per this many appended bytes.
@@ -17,6 +20,17 @@ pub fn reserved_bytes(total_bytes: u64) -> u64 {
 /// Returns whether a disk has enough space to lead partitions, and not be full again at once.
 pub fn has_room((total_bytes, free_bytes): (u64, u64)) -> bool {
     free_bytes >= 3 * reserved_bytes(total_bytes)
+}
+
+/// Like [`fs::space`], but a disk that seems to have no room also counts what XFS has speculatively
+/// allocated for growing files. That can be as much as their size, and XFS takes it back when a
+/// write needs it. Truncating the files would release it too, but waits for their writeback.
+pub(in crate::storage) fn usable_space(dir: &Path) -> Option<(u64, u64)> {
+    let (total, mut free) = fs::space(dir).ok()?;
+    if !has_room((total, free)) {
+        free += fs::xfs_device(dir).map_or(0, open_files::preallocated_bytes);
+    }
+    Some((total, free))
 }
 
 /// The bytes that may be appended before the free space is checked again.

@@ -14,6 +14,7 @@ use ottla_wire::protocol::compression::Compression;
 use super::flush_settings::requires_syncs;
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
+use crate::storage::dir_health::space::usable_space;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::inflate::BatchInspection;
 use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
@@ -395,7 +396,11 @@ impl Log {
             }
         }
 
-        let measure_space = || crate::storage::fs::space(&self.dir()).ok();
+        // A full disk is measured for every rejected batch, and has little preallocated space left.
+        let measure_space = || match self.dir_health.is_full() {
+            true => crate::storage::fs::space(&self.dir()).ok(),
+            false => usable_space(&self.dir()),
+        };
         let fits_on_disk = self.dir_health.space.claim(
             &self.topic_partition.topic,
             size_bytes as u64,
