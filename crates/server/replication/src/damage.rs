@@ -139,6 +139,7 @@ impl Repairs {
             scrubs_requested,
             scrubs_answered,
             scrubbed_bytes,
+            blocked_compactions: log_dirs.blocked_compactions(),
             ..Default::default()
         }
     }

@@ -26,7 +26,9 @@
 //! starts again later.
 //! Invariant: unreadable data is never rewritten. The partition counts as uncleanable and is left
 //! alone, until its damage is repaired.
+//! Invariant: a round ends before its new segment fills the disk. (Kafka fails the directory.)
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,6 +37,7 @@ use std::time::Duration;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::batch::{BatchError, BatchView, Batches};
 
+use super::dir_health::space::{reserved_bytes, usable_space};
 use super::errors::StorageError;
 use super::fs;
 use super::loader::{CLEANED_SUFFIX, segment_files};
@@ -188,12 +191,18 @@ impl Cleaner<'_> {
             .filter(|segment| segment.base_offset() <= map.latest_offset())
             .cloned()
             .collect();
+
+        // The size of a new segment is unknown until it is written, so each write checks the space.
+        // It leaves a margin above the reserve for appends. A disk that is already near the reserve
+        // may need compaction most, so there it can use half of what is free.
+        let (total, free) = usable_space(&log.dir()).unwrap_or((0, u64::MAX));
+        let min_free_bytes = (2 * reserved_bytes(total)).min(free / 2);
         let (max_bytes, max_index_bytes) = (
-            config.segment_bytes.max(0) as u64,
+            (config.segment_bytes.max(0) as u64).min(free / 2),
             config.segment_index_bytes.max(0) as u64,
         );
         for group in group_segments(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
-            self.clean_group(log, &group, &mut survivors, truncations)?;
+            self.clean_group(log, &group, &mut survivors, truncations, min_free_bytes)?;
         }
         round.end_offset = map.latest_offset() + 1;
         round.counts = survivors.counts;
@@ -341,6 +350,7 @@ impl Cleaner<'_> {
         group: &[Arc<Segment>],
         survivors: &mut CompactionFilter<'_>,
         truncations: u64,
+        min_free_bytes: u64,
     ) -> Result<(), CleanError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
@@ -370,7 +380,7 @@ impl Cleaner<'_> {
         )
         .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
         let written = self
-            .write_group(log, group, survivors, &cleaned)
+            .write_group(log, group, survivors, &cleaned, min_free_bytes)
             .and_then(|()| {
                 fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
                 Ok(log.replace_segments(group, &cleaned, truncations)?)
@@ -403,6 +413,7 @@ impl Cleaner<'_> {
         group: &[Arc<Segment>],
         survivors: &mut CompactionFilter<'_>,
         cleaned: &Segment,
+        min_free_bytes: u64,
     ) -> Result<(), CleanError> {
         let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2)
             .clamp(16 << 10, 1 << 20);
@@ -417,10 +428,16 @@ impl Cleaner<'_> {
                         error,
                     })?;
                 if pending.len() >= chunk {
-                    self.write(log, cleaned, &mut pending)
-                } else {
-                    Ok(())
-                }?;
+                    let needed = min_free_bytes + pending.len() as u64;
+                    if usable_space(&log.dir()).is_some_and(|(_, free)| free < needed) {
+                        return Err(StorageError::new(
+                            cleaned.path(),
+                            ErrorKind::StorageFull.into(),
+                        )
+                        .into());
+                    }
+                    self.write(log, cleaned, &mut pending)?;
+                }
                 Ok(true)
             })?;
         }

@@ -652,6 +652,10 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
 
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
 pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
+    #[cfg(test)]
+    if let Some(space) = faults::space() {
+        return Ok(space);
+    }
     let _call = Call::begin_fast(path)?;
     let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;
     Ok((

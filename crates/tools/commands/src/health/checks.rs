@@ -498,6 +498,19 @@ fn check_disks(facts: &Snapshot) -> Check {
     }
     let advice = "add space, lower retention or move replicas; 'ottla log-dirs --describe' shows \
                   what takes the space";
+    let mut blocked = AffectedItems::new("replica");
+    for (id, report) in &facts.damage {
+        for partition in &report.blocked_compactions {
+            blocked.add(format_args!("{partition} on broker {id}"));
+        }
+    }
+    check.list(
+        Status::Warning,
+        "compactionBlocked",
+        blocked,
+        "without space for compaction",
+        advice,
+    );
     check.list(Status::Problem, "diskFull", full, "full", advice);
     check.list(
         Status::Warning,

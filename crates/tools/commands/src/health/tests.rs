@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use ottla_log::internal::damage::report::DamageReport;
 use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -331,6 +332,27 @@ fn filling_disk_is_a_warning_then_a_problem() {
         let report = checks::check_cluster(&facts);
         assert_eq!((report.status(), kinds(&report).pop()), (status, expected));
     }
+}
+
+#[test]
+fn a_log_without_space_for_compaction_is_a_warning() {
+    let sent = DamageReport {
+        blocked_compactions: vec!["t-0".to_owned()],
+        ..Default::default()
+    };
+    let mut facts = healthy_snapshot();
+    facts.damage.insert(
+        2,
+        DamageReport::from_fields(&sent.to_fields()).expect("a report"),
+    );
+
+    let report = checks::check_cluster(&facts);
+
+    assert_eq!(report.status(), Status::Warning);
+    assert_eq!(
+        messages(&report),
+        ["1 replica without space for compaction: t-0 on broker 2"]
+    );
 }
 
 #[test]

@@ -24,6 +24,14 @@ struct CleaningState {
     /// From `cleaner-offset-checkpoint`: everything below this offset was compacted.
     cleaned_to: Option<i64>,
     uncleanable: bool,
+    space_wait: Option<SpaceWait>,
+}
+
+/// When to retry a round that had no space: at this free space, or else at this monotonic time.
+#[derive(Clone, Copy)]
+pub(in crate::storage) struct SpaceWait {
+    pub(in crate::storage) free_bytes: u64,
+    pub(in crate::storage) until_ms: u64,
 }
 
 /// The compaction state of one log.
@@ -137,6 +145,14 @@ impl Cleaning {
 
     pub(in crate::storage) fn mark_cleanable(&self) {
         self.state().uncleanable = false;
+    }
+
+    pub(in crate::storage) fn space_wait(&self) -> Option<SpaceWait> {
+        self.state().space_wait
+    }
+
+    pub(in crate::storage) fn set_space_wait(&self, wait: Option<SpaceWait>) {
+        self.state().space_wait = wait;
     }
 
     pub(in crate::storage) fn is_uncleanable(&self) -> bool {

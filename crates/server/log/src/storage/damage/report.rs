@@ -32,6 +32,8 @@ pub struct DamageReport {
     pub scrubbed_bytes: u64,
     /// The share groups whose dead letters cannot be written, each with the reason.
     pub blocked_groups: BTreeMap<String, String>,
+    /// The partitions whose last compaction had no space.
+    pub blocked_compactions: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +85,7 @@ impl DamageReport {
             "scrubsAnswered": self.scrubs_answered,
             "scrubbedBytes": self.scrubbed_bytes,
             "blockedGroups": self.blocked_groups,
+            "blockedCompactions": self.blocked_compactions,
         });
         to_tagged_fields(report.to_string().into())
     }
@@ -119,6 +122,8 @@ impl DamageReport {
             scrubs_answered: count("scrubsAnswered")?,
             scrubbed_bytes: count("scrubbedBytes")?,
             blocked_groups: serde_json::from_value(report["blockedGroups"].clone())
+                .unwrap_or_default(),
+            blocked_compactions: serde_json::from_value(report["blockedCompactions"].clone())
                 .unwrap_or_default(),
         })
     }

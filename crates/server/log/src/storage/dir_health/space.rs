@@ -25,8 +25,9 @@ pub fn has_room((total_bytes, free_bytes): (u64, u64)) -> bool {
 /// Like [`fs::space`], but a disk that seems to have no room also counts what XFS has speculatively
 /// allocated for growing files. That can be as much as their size, and XFS takes it back when a
 /// write needs it. Truncating the files would release it too, but waits for their writeback.
+/// Returns `None` if the file system reports no size.
 pub(in crate::storage) fn usable_space(dir: &Path) -> Option<(u64, u64)> {
-    let (total, mut free) = fs::space(dir).ok()?;
+    let (total, mut free) = fs::space(dir).ok().filter(|&(total, _)| total > 0)?;
     if !has_room((total, free)) {
         free += fs::xfs_device(dir).map_or(0, open_files::preallocated_bytes);
     }

@@ -65,6 +65,7 @@ thread_local! {
     static FAILURE_COUNTDOWN: Cell<Option<(u64, ErrorKind)>> = const { Cell::new(None) };
     static MAX_READ_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
     static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
+    static TOTAL_BYTES: Cell<Option<u64>> = const { Cell::new(None) };
     static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> = const { Cell::new([0; Fault::ALL.len()]) };
 }
 
@@ -81,6 +82,16 @@ fn inject(fault: Fault) {
 /// Simulates a full disk after this thread has written `bytes` more bytes.
 pub(crate) fn set_free_space(bytes: u64) {
     FREE_BYTES.set(bytes);
+}
+
+/// Like [`set_free_space`], and also makes [`super::space`] report both sizes.
+pub(crate) fn set_disk(total_bytes: u64, free_bytes: u64) {
+    TOTAL_BYTES.set(Some(total_bytes));
+    FREE_BYTES.set(free_bytes);
+}
+
+pub(super) fn space() -> Option<(u64, u64)> {
+    Some((TOTAL_BYTES.get()?, FREE_BYTES.get()))
 }
 
 /// Returns how many of these bytes still fit on the disk.
@@ -116,6 +127,7 @@ pub(crate) fn clear() {
     FAILURE_COUNTDOWN.set(None);
     MAX_READ_BYTES.set(usize::MAX);
     FREE_BYTES.set(u64::MAX);
+    TOTAL_BYTES.set(None);
 }
 
 pub(crate) fn flip_bit(path: &Path, byte: usize, bit: u32) {

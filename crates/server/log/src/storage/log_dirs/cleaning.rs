@@ -15,9 +15,15 @@ use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::{HostedLog, LogDirs};
 use crate::storage::checkpoint::CLEANER_OFFSET_CHECKPOINT;
+use crate::storage::cleaner::state::SpaceWait;
 use crate::storage::cleaner::{self, CleanError, Cleanable, Cleaner, CleanerConfig, Throttle};
+use crate::storage::dir_health::space::{reserved_bytes, usable_space};
 use crate::storage::errors::StorageError;
 use crate::storage::log::Log;
+
+/// How long a log that had no space is skipped, unless space is freed. Newer records may have
+/// replaced enough of the old ones by then.
+const NO_SPACE_BACKOFF_MS: i64 = 600_000;
 
 /// The cleaner's metrics (`kafka.log:type=LogCleaner` and `LogCleanerManager`).
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -175,8 +181,14 @@ impl LogDirs {
             (max_ratio, max_overdue_ms) =
                 (max_ratio.max(ratio), max_overdue_ms.max(found.overdue_ms));
             let is_wanted = found.is_wanted(hosted.log.config().min_cleanable_dirty_ratio);
-            if is_wanted && filthiest.as_ref().is_none_or(|(known, ..)| ratio > *known) {
-                filthiest = Some((ratio, hosted, found));
+            // Retries come last, so that many logs without space cannot starve the others.
+            let rank = ratio - f64::from(hosted.log.cleaning().space_wait().is_some());
+            if !is_wanted {
+                hosted.log.cleaning().set_space_wait(None);
+            } else if !self.waits_for_space(&hosted.log)
+                && filthiest.as_ref().is_none_or(|(known, ..)| rank > *known)
+            {
+                filthiest = Some((rank, hosted, found));
             }
         }
         self.metrics(|metrics| {
@@ -185,6 +197,23 @@ impl LogDirs {
             metrics.last_run_ms = now_ms;
         });
         filthiest.map(|(_, hosted, found)| (hosted, found))
+    }
+
+    fn waits_for_space(&self, log: &Log) -> bool {
+        log.cleaning().space_wait().is_some_and(|wait| {
+            self.options.clock.monotonic_ms() < wait.until_ms
+                && usable_space(&log.dir()).is_none_or(|(_, free)| free < wait.free_bytes)
+        })
+    }
+
+    /// Returns the partitions whose last compaction had no space.
+    #[doc(hidden)]
+    pub fn blocked_compactions(&self) -> Vec<String> {
+        let mut logs = self.compacted();
+        logs.retain(|hosted| hosted.log.cleaning().space_wait().is_some());
+        logs.iter()
+            .map(|hosted| hosted.log.topic_partition().to_string())
+            .collect()
     }
 
     /// Compacts a log, and returns whether its cleaned offset advanced.
@@ -198,9 +227,12 @@ impl LogDirs {
             clock: &**clock,
             stopping: &self.cleaners.stopping,
         };
+        // Measure first, because a file system may free a removed segment's space only later.
+        let (total, free) = usable_space(&log.dir()).unwrap_or_default();
         match cleaner.clean(log, cleanable) {
             Ok(round) => {
                 log.cleaning().on_cleaned(round.end_offset);
+                log.cleaning().set_space_wait(None);
                 let (counts, clean_time_ms) = (round.counts, clock.monotonic_ms() - began_ms);
                 tracing::info!(
                     %topic_partition,
@@ -229,12 +261,17 @@ impl LogDirs {
                 tracing::info!(%topic_partition, "log cleaning was aborted");
                 false
             }
+            // The new segment is removed again, so the disk is not full for appends.
+            Err(CleanError::Storage(error)) if error.is_full() => {
+                tracing::warn!(%topic_partition, %error, "no space to compact the log, trying again later");
+                log.cleaning().set_space_wait(Some(SpaceWait {
+                    free_bytes: free + reserved_bytes(total),
+                    until_ms: self.due_ms(NO_SPACE_BACKOFF_MS),
+                }));
+                false
+            }
             Err(CleanError::Storage(error)) => {
-                if error.is_full() {
-                    tracing::warn!(%topic_partition, %error, "no space to compact the log, trying again later");
-                }
-                // Takes the directory offline, unless the disk is full or the log is damaged.
-                let _: Result<(), _> = self.dirs[hosted.dir].health.note_unless_full(Err(error));
+                self.dirs[hosted.dir].health.fail(&error);
                 false
             }
             Err(error @ (CleanError::Unreadable { .. } | CleanError::TooLarge { .. })) => {
@@ -320,9 +357,55 @@ impl LogDirs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::cleaner::tests::{batch, compacted};
     use crate::storage::config::{CleanupPolicy, LogConfig};
+    use crate::storage::fs::{self, faults};
+    use crate::storage::log::tests::produce;
     use crate::storage::log_dirs::tests::{Node, tp};
     use ottla_wire::common::uuid::Uuid;
+
+    /// Creates a compacted log with one closed segment of 20 records, of 100 kB each.
+    fn dirty_log(dirs: &LogDirs, partition: i32, keys: i32) -> Arc<Log> {
+        let config = compacted(1 << 30).options().config;
+        let log = dirs
+            .create(&tp(partition), Uuid::from_u128(5), None, config)
+            .expect("created");
+        let value = "x".repeat(100_000);
+        for n in 0..20 {
+            produce(
+                &log,
+                &batch(1, n, false, &[(&(n % keys).to_string(), Some(&value))]),
+            );
+        }
+        log.roll().expect("rolled");
+        log.update_high_watermark(log.log_end_offset());
+        log
+    }
+
+    #[test]
+    fn a_log_without_space_leaves_room_for_appends_and_for_other_logs() {
+        let node = Node::new(1);
+        let dirs = node.start();
+        let (large, small) = (dirty_log(&dirs, 0, 20), dirty_log(&dirs, 1, 3));
+
+        // The reserve of this disk is 100 kB.
+        faults::set_disk(3_200_000, 1_500_000);
+        assert!(!dirs.clean());
+        assert!(fs::space(&large.dir()).expect("measured").1 >= 200_000);
+        assert!(large.is_online() && !large.dir_health().is_full());
+        assert_eq!(dirs.blocked_compactions(), ["t-0"]);
+
+        // The other segment exceeds the free space too, but its surviving records do not.
+        faults::set_disk(3_200_000, 700_000);
+        assert!(dirs.clean());
+        assert!(small.size_bytes() < 400_000);
+        assert!(dirs.filthiest().is_none(), "a retry waits for more space");
+
+        faults::set_disk(3_200_000, 3_000_000);
+        assert!(dirs.clean());
+        faults::clear();
+        assert!(dirs.blocked_compactions().is_empty());
+    }
 
     #[test]
     fn the_cleaners_learn_of_new_logs_changed_policies_and_deletions() {
