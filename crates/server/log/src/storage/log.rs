@@ -357,7 +357,7 @@ impl Log {
 
     /// Returns `result`. An error takes the directory offline, unless it is only a miss of the page
     /// cache or the log is closed.
-    fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(super) fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let is_cache_miss = result.as_ref().is_err_and(fs::page_cache::is_miss);
         if is_cache_miss || self.closed.load(Ordering::Acquire) {
             result

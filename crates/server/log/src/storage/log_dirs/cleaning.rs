@@ -166,10 +166,7 @@ impl LogDirs {
         let (mut filthiest, mut max_ratio, mut max_overdue_ms) =
             (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
-            let Ok(found) = self.dirs[hosted.dir]
-                .health
-                .note(cleaner::cleanable(&hosted.log, now_ms))
-            else {
+            let Ok(found) = hosted.log.note(cleaner::cleanable(&hosted.log, now_ms)) else {
                 continue;
             };
             if found.checkpoint_is_invalid {
@@ -405,6 +402,25 @@ mod tests {
         assert!(dirs.clean());
         faults::clear();
         assert!(dirs.blocked_compactions().is_empty());
+    }
+
+    #[test]
+    fn a_log_that_is_deleted_during_the_selection_leaves_its_directory_online() {
+        let node = Node::new(1);
+        let dirs = node.start();
+        dirty_log(&dirs, 0, 1);
+        dirs.shutdown(1);
+        drop(dirs);
+        let dirs = node.start();
+        let log = dirs.log(&tp(0)).expect("loaded");
+        log.update_config(compacted(1 << 30).options().config);
+
+        // A deletion closes the log just before it renames the directory.
+        log.mark_closed(node.dirs[0].path().join("t-0.1-delete"));
+
+        assert!(cleaner::cleanable(&log, 0).is_err());
+        assert!(dirs.filthiest().is_none());
+        assert!(log.is_online());
     }
 
     #[test]
