@@ -604,21 +604,29 @@ pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
 
 /// Writes the dirty pages in `bytes` to the disk, without making them durable.
 pub(super) fn write_back(file: &File, path: &Path, bytes: Range<u64>) -> Result<(), StorageError> {
-    use ErrorKind::{Interrupted, InvalidInput, PermissionDenied, Unsupported};
     check_sync_fault(path)?;
     let _call = Call::begin_bulk(path)?;
-    match sync_file_range(file, bytes) {
-        // Some sandboxes do not offer the call.
-        Err(error)
-            if matches!(
-                error.kind(),
-                Unsupported | InvalidInput | PermissionDenied | Interrupted
-            ) =>
+    write_back_with(|bytes| sync_file_range(file, bytes), bytes).map_err(to_sync_error(path))
+}
+
+/// Calls `sync_range`, and ignores an error that only means that a sandbox does not offer the call.
+fn write_back_with(
+    mut sync_range: impl FnMut(Range<u64>) -> io::Result<()>,
+    bytes: Range<u64>,
+) -> io::Result<()> {
+    /// No segment has bytes here.
+    const UNUSED_RANGE: Range<u64> = 1 << 40..(1 << 40) + 1;
+    sync_range(bytes).or_else(|error| match error.kind() {
+        ErrorKind::Unsupported | ErrorKind::Interrupted => Ok(()),
+        // These can also report a lost write, as on NFS, which no later fsync would report again.
+        // Only a sandbox rejects a call that has nothing to write.
+        ErrorKind::InvalidInput | ErrorKind::PermissionDenied
+            if sync_range(UNUSED_RANGE).is_err() =>
         {
             Ok(())
         }
-        written => written.map_err(to_sync_error(path)),
-    }
+        _ => Err(error),
+    })
 }
 
 /// Takes the lock that the JVM's `FileChannel.tryLock` takes (POSIX `fcntl`, on the whole file, for
@@ -757,6 +765,16 @@ mod tests {
         assert!(write_atomically(&path, b"new").is_err());
         faults::clear();
         assert_eq!(read(&path).expect("read"), b"old");
+    }
+
+    #[test]
+    fn a_denied_writeback_is_an_error_unless_every_call_is_denied() {
+        for (denied_calls, is_error) in [(1, true), (usize::MAX, false)] {
+            let mut errors = std::iter::repeat_n(ErrorKind::PermissionDenied, denied_calls);
+            let sync_range = |_| errors.next().map_or(Ok(()), |kind| Err(kind.into()));
+
+            assert_eq!(write_back_with(sync_range, 0..4096).is_err(), is_error);
+        }
     }
 
     #[test]
