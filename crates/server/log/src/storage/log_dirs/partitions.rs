@@ -11,6 +11,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -28,6 +29,8 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::quarantine::start_retention;
+
+const REMOVAL_BACKOFF_MS: u64 = 5000;
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
 struct CreationGuard<'a> {
@@ -258,7 +261,14 @@ impl LogDirs {
             .map(|(_, path)| path)
             .collect();
         for path in due {
-            if let Err(error) = fs::remove_dir_all(&path) {
+            let Err(error) = fs::remove_dir_all(&path) else {
+                continue;
+            };
+            // FUSE and NFS keep an open file under a hidden name until its last reader closes it.
+            if let ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy = error.reason.kind() {
+                tracing::debug!(%error, "a deleted partition is still in use");
+                self.deleted().push((now_ms + REMOVAL_BACKOFF_MS, path));
+            } else {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }

@@ -393,6 +393,25 @@ fn a_deleted_partition_can_be_recreated_immediately() {
 }
 
 #[test]
+fn the_removal_of_a_partition_that_is_still_in_use_is_retried() {
+    let node = Node::new(1);
+    let dirs = node.start();
+    let log = node.create(&dirs, 0);
+    dirs.delete(&tp(0)).expect("deleted");
+    dirs.remove_deleted();
+    node.clock.advance(60_000);
+
+    fs::faults::fail_with(0, std::io::ErrorKind::DirectoryNotEmpty);
+    dirs.remove_deleted();
+    fs::faults::clear();
+    assert!(fs::exists(&log.dir()));
+
+    node.clock.advance(60_000);
+    dirs.remove_deleted();
+    assert!(!fs::exists(&log.dir()));
+}
+
+#[test]
 fn a_backward_clock_jump_delays_no_flush_or_deletion() {
     let node = Node::new(1);
     let dirs = node.start();
