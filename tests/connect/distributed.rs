@@ -254,6 +254,27 @@ fn a_worker_that_loses_the_brokers_stops_its_tasks_until_they_return() {
 }
 
 #[test]
+fn a_change_succeeds_after_the_leaders_transactional_id_has_expired() {
+    let broker = Broker::start_with(&[
+        "transactional.id.expiration.ms=2000",
+        "transaction.remove.expired.transaction.cleanup.interval.ms=100",
+    ]);
+    let worker = Worker::distributed(&broker, &["exactly.once.source.support=enabled"]);
+    let sink =
+        json!({"connector.class": "FileStreamSink", "file": worker.path("out"), "topics": "t"});
+    worker.put("sink", &sink);
+    worker.wait_for_state("sink", "RUNNING", 1);
+    eventually("the transactional id expires", || {
+        let listed = broker.tool(&["transactions", "list"]);
+        (!listed.contains("connect-cluster-")).then_some(())
+    });
+
+    worker.ask("PUT", "/connectors/sink/stop", None);
+
+    worker.wait_for_state("sink", "STOPPED", 0);
+}
+
+#[test]
 fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
     let broker = Broker::start();
     broker.tool(&["topics", "--create", "--topic", "deleted"]);

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_client::{ClientConfig, ClientError, ClientKind, ConsumerRecord, Producer};
 use ottla_connect_api::{ConnectError, Result};
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, watch};
 use tracing::warn;
@@ -248,28 +249,14 @@ impl Writer {
     /// because an open transaction would block all workers' readers.
     pub async fn write(mut self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
         let writing = tokio::spawn(async move {
+            let store = Arc::clone(&self.store);
             if let Some(Topic {
                 name,
                 transactional: Some(_),
                 ..
-            }) = &self.store.topic
+            }) = &store.topic
             {
-                let (term, producer) = self
-                    .claim
-                    .take()
-                    .ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
-                let written =
-                    write_in_transaction(&producer, name, &encode(&batches.concat())).await;
-                if let Err(error) = written {
-                    // If the producer is fenced, the brokers have already aborted.
-                    let _ = producer.abort_transaction().await;
-                    return Err(client_failure(
-                        format_args!("cannot write to the topic {name}"),
-                        &error,
-                    ));
-                }
-                *self.claim = Some((term, producer));
-                return self.store.refresh().await.map(drop);
+                return self.write_claimed(name, &encode(&batches.concat())).await;
             }
             for batch in batches.into_iter().filter(|batch| !batch.is_empty()) {
                 self.store.write(batch).await?;
@@ -277,6 +264,34 @@ impl Writer {
             Ok(())
         });
         writing.await.map_err(ConnectError::failed)?
+    }
+
+    /// Writes the records in a transaction, and reads them back.
+    async fn write_claimed(&mut self, topic: &str, records: &[KeyValue]) -> Result<()> {
+        let (revision, mut may_retry) = (self.store.snapshot().revision, true);
+        loop {
+            let (term, producer) = self
+                .claim
+                .take()
+                .ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
+            let Err(error) = write_in_transaction(&producer, topic, records).await else {
+                *self.claim = Some((term, producer));
+                return self.store.refresh().await.map(drop);
+            };
+            // If the producer is fenced, the brokers have already aborted.
+            let _ = producer.abort_transaction().await;
+
+            // The brokers forget an idle transactional id. The caller's checks still hold after a
+            // new claim, unless another leader has written meanwhile.
+            let is_expired = may_retry && error.is(ErrorCode::InvalidProducerIdMapping);
+            if !is_expired || self.claim(term).await?.revision != revision {
+                return Err(client_failure(
+                    format_args!("cannot write to the topic {topic}"),
+                    &error,
+                ));
+            }
+            may_retry = false;
+        }
     }
 }
 
