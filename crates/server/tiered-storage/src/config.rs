@@ -53,7 +53,7 @@ pub(crate) struct Config {
     pub(crate) skips_compressed: bool,
     pub(crate) encrypts: bool,
     pub(crate) has_encryption_setting: bool,
-    /// The encryption keys. If `encrypts` is false, they only decrypt older segments.
+    /// The encryption keys. If `encrypts` is false, they only decrypt older objects.
     pub(crate) keys: Option<Keys>,
     pub(crate) custom_fields: [bool; 3],
     pub(crate) upload_bytes_per_second: Option<u64>,
@@ -181,7 +181,7 @@ impl Config {
             let keys = Keys::load(settings.values);
             let effect = keys.as_ref().map_or_else(
                 |error| format!("are not used ({error})"),
-                |_| "only read older segments".to_owned(),
+                |_| "only read older segments and backups".to_owned(),
             );
             self.warnings.push(format!(
                 "rsm.config.encryption.enabled is false, so the keys of encryption.key.pairs \

@@ -239,6 +239,11 @@ impl RemoteStorage {
             .filter(|_| self.0.config.encrypts)
     }
 
+    /// Returns the configured keys, which read older objects even if encryption is disabled.
+    pub(crate) fn decryption_keys(&self) -> Option<Keys> {
+        self.0.config.keys.clone()
+    }
+
     /// Returns whether encryption is explicitly enabled or disabled.
     pub(crate) fn has_encryption_setting(&self) -> bool {
         self.0.config.has_encryption_setting

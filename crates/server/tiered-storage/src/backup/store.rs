@@ -188,7 +188,10 @@ impl Store {
             }
             bytes => bytes?,
         };
-        let body = match (format::unframe(name, &bytes), self.storage.keys().cloned()) {
+        let body = match (
+            format::unframe(name, &bytes),
+            self.storage.decryption_keys(),
+        ) {
             (Ok((false, body)), _) => body,
             (Ok((true, body)), Some(keys)) => {
                 let name = name.to_owned();

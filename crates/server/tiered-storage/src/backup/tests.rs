@@ -264,41 +264,57 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
     }
 }
 
-#[tokio::test]
-async fn a_backup_does_not_need_a_retired_key() {
-    let mut leader = Leader::with_store(&Memory::new());
+/// Returns a store with the comma-separated keys `all`.
+fn store_with_keys(memory: &Memory, is_enabled: bool, active: &str, all: &str) -> Store {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../../tests/golden/aiven/private.pem"
     );
+    let named = [
+        ("enabled", if is_enabled { "true" } else { "false" }),
+        ("key.pair.id", active),
+        ("key.pairs", all),
+    ];
+    let mut settings =
+        BTreeMap::from(named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())));
+    settings.extend(all.split(',').map(|id| {
+        (
+            format!("encryption.key.pairs.{id}.private.key.file"),
+            file.to_owned(),
+        )
+    }));
+    Store::new(
+        RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &settings).expect("a store"),
+    )
+}
+
+#[tokio::test]
+async fn a_backup_does_not_need_a_retired_key() {
+    let mut leader = Leader::with_store(&Memory::new());
     for (offset, active, all) in [
         (0, "old", "old"),
         (1, "old", "old"),
         (2, "new", "old,new"),
         (3, "new", "new"),
     ] {
-        let named = [
-            ("enabled", "true"),
-            ("key.pair.id", active),
-            ("key.pairs", all),
-        ];
-        let mut settings = BTreeMap::from(
-            named.map(|(name, value)| (format!("encryption.{name}"), value.to_owned())),
-        );
-        settings.extend(all.split(',').map(|id| {
-            (
-                format!("encryption.key.pairs.{id}.private.key.file"),
-                file.to_owned(),
-            )
-        }));
-        leader.store = Store::new(
-            RemoteStorage::with_bucket(leader.memory.bucket(), Layout::Aiven, &settings)
-                .expect("a store"),
-        );
+        leader.store = store_with_keys(&leader.memory, true, active, all);
         leader.write(batch_at(offset, 0));
         assert!(leader.back_up(0).await);
     }
     assert_eq!(leader.stored().await, [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_backup_continues_as_plaintext_after_encryption_is_disabled() {
+    let mut leader = Leader::with_store(&Memory::new());
+    for (offset, is_enabled) in [(0, true), (1, true), (2, false)] {
+        leader.store = store_with_keys(&leader.memory, is_enabled, "key", "key");
+        leader.write(batch_at(offset, 0));
+        assert!(leader.back_up(0).await);
+    }
+
+    let without_keys = Leader::with_store(&leader.memory);
+    assert_eq!(without_keys.stored().await, [0, 1, 2]);
 }
 
 /// Returns a bucket, and the time that it gives to new objects.
