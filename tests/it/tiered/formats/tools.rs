@@ -156,7 +156,17 @@ fn broker_only_options_and_missing_data_are_rejected() {
 async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
     let log = Partition::new("ab.2.Aba.A2");
     let (dir, storage) = bucket(Layout::Aiven, &log, &[0..2, 2..5, 5..9]).await;
-    consume(&dir, "").prints("0a1b2.4.6b7a8.");
+    consume(&dir, "")
+        .prints("0a1b2.4.6b7a8.")
+        .says("t-0 has records from aborted transactions");
+    for options in [
+        COMMITTED,
+        "--isolation-level read_uncommitted",
+        "--partition 0 --offset 8",
+    ] {
+        let call = consume(&dir, options);
+        assert!(call.is_success && !call.err.contains("aborted"), "{call:?}");
+    }
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");
     convert_to_aiven_manifests(&storage).await;
     consume(&dir, COMMITTED)

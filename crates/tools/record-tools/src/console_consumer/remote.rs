@@ -9,6 +9,7 @@ mod find;
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
@@ -159,6 +160,8 @@ struct Partition<'a> {
     request: &'a ConsumerArgs,
     storage: &'a RemoteStorage,
     only_committed: bool,
+    /// The lowest offset of an aborted batch that a cursor has read.
+    first_aborted: AtomicI64,
     runs: Vec<SegmentRun>,
 }
 
@@ -195,12 +198,19 @@ impl<'a> Partition<'a> {
             request,
             storage,
             only_committed,
+            first_aborted: AtomicI64::new(i64::MAX),
             runs,
         })
     }
 
     fn cursor(&self, offsets: Range<i64>) -> Cursor<'_> {
-        Cursor::new(self.storage, &self.runs, offsets, self.only_committed)
+        Cursor::new(
+            self.storage,
+            &self.runs,
+            offsets,
+            self.only_committed,
+            &self.first_aborted,
+        )
     }
 
     /// Returns the requested offset range, which may not all be in the bucket.
@@ -342,6 +352,15 @@ impl<'a> Partition<'a> {
             session.warn(format_args!(
                 "the bucket has the offsets {start} to {} of {name}",
                 end - 1
+            ));
+        }
+
+        if self.first_aborted.load(Ordering::Relaxed) < covered.end
+            && !self.request.config.is_set("isolation.level")
+        {
+            session.warn(format_args!(
+                "{name} has records from aborted transactions; use --isolation-level \
+                 read_committed to exclude such records"
             ));
         }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use ottla_client::consumer::ConsumerRecord;
@@ -24,6 +25,8 @@ pub(super) struct Cursor<'a> {
     segment: usize,
     offsets: Range<i64>,
     only_committed: bool,
+    /// Receives the lowest offset of an aborted batch.
+    first_aborted: &'a AtomicI64,
     /// The aborted transactions of the current segment, once loaded.
     aborted: Option<Vec<AbortedTxn>>,
     batches: VecDeque<Batch<'a>>,
@@ -43,6 +46,7 @@ impl<'a> Cursor<'a> {
         runs: &'a [SegmentRun],
         offsets: Range<i64>,
         only_committed: bool,
+        first_aborted: &'a AtomicI64,
     ) -> Cursor<'a> {
         Cursor {
             storage,
@@ -50,6 +54,7 @@ impl<'a> Cursor<'a> {
             segment: 0,
             offsets,
             only_committed,
+            first_aborted,
             aborted: None,
             batches: VecDeque::new(),
         }
@@ -123,12 +128,16 @@ impl<'a> Cursor<'a> {
         history: &History,
         header: &BatchHeader,
     ) -> Result<bool, RemoteError> {
-        if !self.only_committed || !header.is_transactional() {
+        if !header.is_transactional() {
             return Ok(false);
         }
 
         if self.aborted.is_none() {
-            self.aborted = Some(self.storage.aborted_txns_in(history, self.segment).await?);
+            self.aborted = match self.storage.aborted_txns_in(history, self.segment).await {
+                Err(error) if self.only_committed => return Err(error),
+                // `read_uncommitted` needs them only for a warning.
+                loaded => Some(loaded.unwrap_or_default()),
+            };
         }
         let aborted = self.aborted.as_deref().unwrap_or_default();
 
@@ -136,9 +145,15 @@ impl<'a> Cursor<'a> {
         let begun = aborted.partition_point(|txn| {
             (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset)
         });
-        Ok(aborted[..begun].last().is_some_and(|txn| {
+        let is_aborted = aborted[..begun].last().is_some_and(|txn| {
             txn.producer_id == header.producer_id && txn.last_offset > header.base_offset
-        }))
+        });
+        if is_aborted {
+            self.first_aborted
+                .fetch_min(header.base_offset, Ordering::Relaxed);
+        }
+
+        Ok(is_aborted && self.only_committed)
     }
 }
 
