@@ -430,6 +430,7 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
 
     let output = call(&advice).output().await;
     assert!(output.status.success(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("other replicas"));
     let broker = Broker::start_in(&data);
     let line = format!(
         "kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end",
@@ -495,4 +496,21 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
         "later",
     )
     .await;
+}
+
+#[tokio::test]
+async fn accepting_a_loss_warns_of_other_replicas() {
+    let mut cluster = start_with_records().await;
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    let data = cluster.dir.path().join("data-3");
+    overwrite(&segment_paths(&data.join("t-0"))[0], 100, &[0; 100]);
+
+    let output = call(&format!("ottla check --accept-loss t-0 {}", data.display()))
+        .output()
+        .await;
+
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("t-0 has other replicas"),
+        "{output:?}"
+    );
 }

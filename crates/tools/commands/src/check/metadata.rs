@@ -18,13 +18,14 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::BatchView;
 
 /// Checks the metadata log, and cross-checks it against `logs` and `missing` (partitions without a
-/// log). Also records which logs are compacted or tiered.
+/// log). Also records which logs are compacted, tiered or replicated.
 pub(super) fn check(
     dir: &Path,
     logs: &mut [CheckedLog],
     missing: &[(PathBuf, TopicPartition)],
     findings: &mut Vec<Finding>,
     tiered: &mut Vec<PathBuf>,
+    replicated: &mut Vec<PathBuf>,
 ) -> Result<(), StorageError> {
     let mut metadata = MetadataChecker {
         findings,
@@ -49,11 +50,19 @@ pub(super) fn check(
             _ => {}
         }
     }
-    tiered.extend(
-        logs.iter()
-            .filter(|log| is_tiered(metadata.loader.next(), log))
-            .map(|log| log.dir.clone()),
-    );
+    for log in logs.iter() {
+        let (image, name) = (metadata.loader.next(), &log.topic_partition);
+        if is_tiered(image, log) {
+            tiered.push(log.dir.clone());
+        }
+        if image
+            .topics
+            .partition(&name.topic, name.partition)
+            .is_some_and(|it| it.replicas.len() > 1)
+        {
+            replicated.push(log.dir.clone());
+        }
+    }
     if metadata.is_whole && metadata.loader.next().features.metadata_version.is_some() {
         let image = metadata.loader.next().clone();
         logs.iter()

@@ -295,6 +295,12 @@ fn remove_corruption(
         session.warn(format_args!(
             "{name} has no corrupt data followed by valid batches; nothing was changed"
         ));
+    } else if report.replicated.contains(&log.dir) {
+        session.warn(format_args!(
+            "{name} has other replicas; if one of them has these records, delete {} before you \
+             start this broker, or consumers miss them whenever it leads",
+            log.dir.display()
+        ));
     }
     Ok(())
 }
@@ -366,6 +372,7 @@ fn check_node(
             &without_log,
             findings,
             &mut report.tiered,
+            &mut report.replicated,
         ) {
             attempts += 1;
             // Retry on NotFound, because a running broker may have just deleted the file.

@@ -20,6 +20,8 @@ pub(super) struct Report {
     pub(super) logs: Vec<CheckedLog>,
     /// The directories of logs that have tiered storage enabled.
     pub(super) tiered: Vec<PathBuf>,
+    /// The directories of logs that have other replicas.
+    pub(super) replicated: Vec<PathBuf>,
     /// The cross-node replica comparison, or `None` for a single node.
     pub(super) comparison: Option<Comparison>,
 }
