@@ -514,3 +514,28 @@ async fn accepting_a_loss_warns_of_other_replicas() {
         "{output:?}"
     );
 }
+
+#[tokio::test]
+async fn a_scrub_fails_if_a_log_directory_is_offline() {
+    let cluster = Cluster::new_unformatted();
+    let [first, second] = ["data-3", "second"].map(|name| cluster.dir.path().join(name));
+    cluster.nodes[2].add_properties(&format!(
+        "log.dirs={},{}",
+        first.display(),
+        second.display()
+    ));
+    let cluster = cluster.started();
+    run_ok(&cluster, "ottla cluster scrub --id 3");
+    std::fs::rename(&second, cluster.dir.path().join("gone")).expect("moved");
+
+    let scrub = format!(
+        "ottla cluster scrub --id 3 --bootstrap-server {}",
+        cluster.bootstrap()
+    );
+    wait_until_async("the scrub reports the directory", async || {
+        let output = call(&scrub).output().await;
+        output.status.code() == Some(1)
+            && String::from_utf8_lossy(&output.stderr).contains("second is offline")
+    })
+    .await;
+}

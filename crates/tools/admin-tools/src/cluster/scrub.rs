@@ -10,7 +10,9 @@ use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_log::internal::damage::report::{self, DamageReport};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use ottla_wire::protocol::messages::{
+    AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
+};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -73,16 +75,24 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
         outcomes.push((id, wait_for_scrub(admin, id, &before).await?));
     }
     print(session, &outcomes)?;
-    Ok(
-        if outcomes
-            .iter()
-            .all(|(_, outcome)| outcome.damaged.is_empty())
-        {
-            Exit::SUCCESS
-        } else {
-            Exit::FAILURE
-        },
-    )
+
+    let mut exit = Exit::SUCCESS;
+    for (id, outcome) in outcomes {
+        for dir in describe_log_dirs(admin, id).await?.results {
+            if dir.error_code == ErrorCode::KafkaStorageError.code() {
+                session.warn(format_args!(
+                    "broker {id}: {} is offline, so it may not be scrubbed; repair or replace it, \
+                     and restart the broker",
+                    printable(&dir.log_dir)
+                ));
+                exit = Exit::FAILURE;
+            }
+        }
+        if !outcome.damaged.is_empty() {
+            exit = Exit::FAILURE;
+        }
+    }
+    Ok(exit)
 }
 
 fn rejection_error(id: i32) -> Failure {
@@ -90,8 +100,7 @@ fn rejection_error(id: i32) -> Failure {
         .advise("grant this user Alter on the cluster")
 }
 
-/// Returns `None` if the broker does not support damage reports.
-async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
+async fn describe_log_dirs(admin: &Admin, id: i32) -> anyhow::Result<DescribeLogDirsResponse> {
     let request = DescribeLogDirsRequest {
         topics: Some(Vec::new()),
         unknown_tagged_fields: report::request(),
@@ -100,6 +109,12 @@ async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageRep
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
         return Err(rejection_error(id).into());
     }
+    Ok(response)
+}
+
+/// Returns `None` if the broker does not support damage reports.
+async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageReport>> {
+    let response = describe_log_dirs(admin, id).await?;
     Ok(DamageReport::from_fields(&response.unknown_tagged_fields))
 }
 
