@@ -428,6 +428,15 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     );
     assert_eq!(broker.terminate(), Some(0));
 
+    // Nobody reads the records after this restart.
+    let broker = Broker::start_in(&data);
+    let health = format!("ottla health --bootstrap-server {}", broker.address);
+    wait_until_async("health still reports the damage", async || {
+        run_tool_json(&health).await.1.to_string().contains(&advice)
+    })
+    .await;
+    assert_eq!(broker.terminate(), Some(0));
+
     let output = call(&advice).output().await;
     assert!(output.status.success(), "{output:?}");
     assert!(!String::from_utf8_lossy(&output.stderr).contains("other replicas"));

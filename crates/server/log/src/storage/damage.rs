@@ -12,7 +12,8 @@
 //! failed disk is detected by its failing writes.
 //! Invariant: corrupt bytes are quarantined before they are replaced.
 //!
-//! Corrupt ranges are tracked only in memory, and are detected again after a restart.
+//! Corrupt ranges are tracked only in memory, and are detected again after a restart; see
+//! `log_dirs::scrub`.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

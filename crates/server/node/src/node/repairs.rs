@@ -55,6 +55,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
     // Loading the logs may already have found damage.
     discoveries.mark_changed();
+    let log_dirs = Arc::clone(broker.replicas.log_dirs());
+    spawn_blocking(move || log_dirs.verify_checkpointed_damage());
+
     loop {
         tokio::select! {
             biased;
@@ -118,6 +121,15 @@ async fn repair_with_retries(
                 has_no_source: false,
             },
         };
+        if failing_since.is_none() {
+            let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+            spawn_blocking(move || {
+                broker
+                    .replicas
+                    .log_dirs()
+                    .checkpoint_damage(&topic_partition)
+            });
+        }
         let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
         if broker.is_stopping() {
             return;

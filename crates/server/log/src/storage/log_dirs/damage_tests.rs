@@ -296,6 +296,28 @@ fn replica_with_zeroed_segment() -> (Replica, i64) {
 }
 
 #[test]
+fn checkpointed_damage_is_found_again_after_a_restart() {
+    let replica = Replica::with_records();
+    let (path, intact) = (
+        replica.segment(1),
+        fs::read(&replica.segment(1)).expect("read"),
+    );
+    overwrite(&path, 500, &[0; 100]);
+    replica.scrub();
+    let found = replica.log().damage();
+    replica.dirs.checkpoint_damage(&tp(0));
+
+    let replica = replica.restart(|_| {});
+    assert!(!replica.log().has_damage());
+    replica.dirs.verify_checkpointed_damage();
+    assert_eq!(replica.log().damage()[0].offsets, found[0].offsets);
+
+    let replica = replica.restart(|_| fs::write(&path, &intact).expect("restored"));
+    replica.dirs.verify_checkpointed_damage();
+    assert!(!replica.log().has_damage());
+}
+
+#[test]
 fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
     type Reader = fn(&Replica, i64) -> bool;
     let readers: [(&str, Reader); 7] = [

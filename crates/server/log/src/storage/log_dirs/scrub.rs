@@ -10,6 +10,10 @@
 //!   1767225600000        when the last scrub began
 //!   orders 3 1048576     the partition and the segment at which it goes on, unless it has ended
 //! ```
+//!
+//! `damage-checkpoint` has the first corrupt offset of each log that could not be repaired, in the
+//! format of the other checkpoints. It only says where to read after a restart, so it is not synced
+//! either, and may have outdated entries.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -22,9 +26,42 @@ use super::LogDirs;
 use crate::storage::log::Log;
 use crate::storage::meta_properties::META_PROPERTIES;
 use crate::storage::segment::{Boundary, Segment};
-use crate::storage::{damage, fs};
+use crate::storage::{checkpoint, damage, fs};
 
 const SCRUB_CHECKPOINT: &str = "scrub-checkpoint";
+const DAMAGE_CHECKPOINT: &str = "damage-checkpoint";
+
+impl LogDirs {
+    /// Stores where the logs in a partition's directory are corrupt.
+    #[doc(hidden)]
+    pub fn checkpoint_damage(&self, topic_partition: &TopicPartition) {
+        let Some(dir) = self.hosted().get(topic_partition).map(|hosted| hosted.dir) else {
+            return;
+        };
+        let logs = self.logs_in(dir);
+        let offsets = logs
+            .iter()
+            .filter_map(|(name, log)| Some((name, log.damage().first()?.offsets.start)));
+        let _ = fs::write(
+            &self.dirs[dir].path.join(DAMAGE_CHECKPOINT),
+            checkpoint::offsets_text(offsets).as_bytes(),
+        );
+    }
+
+    /// Reads the offsets that were corrupt before a restart, which reports those that still are.
+    #[doc(hidden)]
+    pub fn verify_checkpointed_damage(&self) {
+        for dir in &self.dirs {
+            for (name, offset) in
+                checkpoint::read_offsets(&dir.path.join(DAMAGE_CHECKPOINT)).unwrap_or_default()
+            {
+                if let Some(log) = self.log(&name) {
+                    let _ = log.read_verified(offset.max(log.log_start_offset()), 1);
+                }
+            }
+        }
+    }
+}
 
 /// The state of a directory's scrub.
 pub struct Scrub {
