@@ -405,3 +405,23 @@ async fn a_logger_is_set_by_the_name_that_the_broker_lists() {
         "{transcript}"
     );
 }
+
+#[tokio::test]
+async fn a_config_that_is_read_only_at_startup_is_accepted_with_a_warning() {
+    let broker = Broker::start();
+    for (name, value) in [
+        ("metrics.listener", "127.0.0.1:0"),
+        ("log.trust.compressed.batches", "true"),
+        ("controller.death.watch.enable", "false"),
+        ("connection.first.message.timeout.ms", "1000"),
+    ] {
+        let line = format!("kafka-configs --broker 1 --alter --add-config {name}={value}");
+        let said = session(&broker, &[&line]).await;
+
+        assert!(
+            said.contains(&format!("{name} has no effect as a dynamic config"))
+                && said.contains("Completed updating"),
+            "{said}"
+        );
+    }
+}

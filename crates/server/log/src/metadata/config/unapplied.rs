@@ -11,6 +11,13 @@ use super::lookup::broker_definition;
 pub const PROVIDERS: &str = "config.providers";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+/// The configs that a node reads only at startup, but that a cluster accepts as dynamic ones.
+const READ_AT_STARTUP: [&str; 4] = [
+    "connection.first.message.timeout.ms",
+    "controller.death.watch.enable",
+    "log.trust.compressed.batches",
+    "metrics.listener",
+];
 pub const DROPPED_CONFIGS_WARNING: &str =
     "and then drop other dynamic configs too, such as a retention";
 
@@ -36,6 +43,12 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
         return vec![format!(
             "{name} has no effect, because no broker reads the configs of '{broker}'; set it for \
              broker {id}"
+        )];
+    }
+    if READ_AT_STARTUP.contains(&name) {
+        return vec![format!(
+            "{name} has no effect as a dynamic config; set it in the node's properties, and \
+             restart the node"
         )];
     }
     controller_warning(broker, name, text)
