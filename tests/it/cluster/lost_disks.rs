@@ -99,3 +99,32 @@ async fn the_election_that_health_recommends_keeps_the_survivors_records() {
     });
     write(&cluster, "third").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changing_the_min_isr_of_a_partition_without_a_leader_is_warned_of() {
+    let mut cluster = Cluster::start();
+    create(&cluster, "t", "3");
+    create(&cluster, "led", "1");
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    await_output(&cluster, DESCRIBE, |said| said.contains("\tElr: 3"));
+
+    for (entity, change, is_warned) in [
+        ("--topic t", "min.insync.replicas=2", true),
+        ("--broker-defaults", "min.insync.replicas=2", true),
+        ("--topic led", "min.insync.replicas=2", false),
+        ("--topic t", "retention.ms=-1", false),
+    ] {
+        let line = format!(
+            "kafka-configs --bootstrap-server {} --alter {entity} --add-config {change} --dry-run",
+            cluster.bootstrap()
+        );
+        let output = test_support::call::call(&line).output().await;
+
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("t-0 has no leader"),
+            is_warned,
+            "{line}: {output:?}"
+        );
+    }
+}

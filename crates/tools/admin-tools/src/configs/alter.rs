@@ -24,6 +24,7 @@ use super::changes::Changes;
 use super::dead_letters::warn_if_dlq_unusable;
 use super::entity::EntityType;
 use super::known;
+use super::min_isr::warn_if_leaderless;
 use super::options::Request;
 use crate::data_loss;
 
@@ -90,6 +91,14 @@ pub(super) async fn alter(
         true => admin.describe_configs(&resources, None, false, false).await,
         false => BTreeMap::new(),
     };
+    let topics = (type_ == EntityType::Topics).then(|| names.iter().copied().cloned().collect());
+    if !session.compat()
+        && warn_if_leaderless(session, admin, topics, &changes).await
+        && request.asks
+        && !session.confirm("Change it anyway?", false)?
+    {
+        return Ok(Exit::FAILURE);
+    }
     let ops = to_alter_ops(&changes);
     if request.asks && !data_loss::confirm(session, admin, &resources, &ops).await? {
         return Ok(Exit::FAILURE);

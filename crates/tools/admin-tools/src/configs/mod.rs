@@ -14,6 +14,7 @@ mod describe;
 mod description_table;
 mod entity;
 mod known;
+mod min_isr;
 mod options;
 mod pairs;
 mod quotas;
