@@ -12,13 +12,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ottla_controller::acls::to_acl;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::MetadataVersion;
-use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
+use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_security::acl::{Authorizer, host_text};
 use ottla_security::internal::why_cidr_never_matches;
 use ottla_server_common::request_context::{Principal, RequestContext};
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -177,15 +178,13 @@ fn supports_cidr_hosts(image: &MetadataImage) -> bool {
         .is_some_and(|level| MetadataVersion(level).has_cidr_acls())
 }
 
-/// Logs one warning for the selected ACLs whose host is a network that can match no client.
-pub fn warn_of_unmatchable_hosts(
-    image: &MetadataImage,
-    is_selected: impl Fn(&AccessControlEntry) -> bool,
-) {
-    let entries = image.acls.entries.values();
-    let mut reasons = entries.filter_map(|entry| {
-        why_cidr_never_matches(&entry.host, supports_cidr_hosts(image))
-            .filter(|_| is_selected(entry))
+/// Logs one warning for those of the ACLs whose host is a network that can match no client.
+pub fn warn_of_unmatchable_hosts<'a>(image: &MetadataImage, ids: impl Iterator<Item = &'a Uuid>) {
+    let mut reasons = ids.filter_map(|id| {
+        why_cidr_never_matches(
+            &image.acls.entries.get(id)?.host,
+            supports_cidr_hosts(image),
+        )
     });
     if let Some(reason) = reasons.next() {
         match reasons.count() {
@@ -205,18 +204,17 @@ impl Publisher for AccessControl {
         if self.is_loaded() && !delta.acls_changed() && !delta.features_changed() {
             return;
         }
-        let (before, after) = (&delta.image().acls.entries, &image.acls.entries);
+
+        let changed = image.acls.changed_ids(&delta.image().acls);
+        warn_of_unmatchable_hosts(image, changed.iter());
+
         let mut authorizer = Authorizer::clone(&self.authorizer());
         authorizer.set_matches_networks(supports_cidr_hosts(image));
-        warn_of_unmatchable_hosts(image, |entry| !before.contains_key(&entry.id));
-        for id in before.keys().filter(|id| !after.contains_key(*id)) {
-            authorizer.remove(*id);
-        }
-        for entry in after
-            .values()
-            .filter(|entry| before.get(&entry.id) != Some(entry))
-        {
-            authorizer.insert(entry.id, to_acl(entry));
+        for id in changed {
+            match image.acls.entries.get(&id) {
+                Some(entry) => authorizer.insert(id, to_acl(entry)),
+                None => authorizer.remove(id),
+            }
         }
         *self.authorizer.write() = Arc::new(authorizer);
         self.version.fetch_add(1, Ordering::Release);

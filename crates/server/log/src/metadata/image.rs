@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{HashMap, OrdMap};
 use ottla_wire::common::uuid::Uuid;
 
@@ -526,6 +527,20 @@ pub struct AclsImage {
     pub entries: OrdMap<Uuid, Arc<AccessControlEntry>>,
 }
 
+impl AclsImage {
+    /// Returns the ids whose entries differ from those in `older`. Skips the parts of the map that
+    /// both images share.
+    #[doc(hidden)]
+    pub fn changed_ids(&self, older: &AclsImage) -> Vec<Uuid> {
+        let changes = older.entries.diff(&self.entries);
+        Vec::from_iter(changes.map(|change| match change {
+            DiffItem::Add(id, _)
+            | DiffItem::Remove(id, _)
+            | DiffItem::Update { new: (id, _), .. } => *id,
+        }))
+    }
+}
+
 /// The server-side part of a SCRAM credential.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
@@ -566,4 +581,45 @@ pub struct DelegationToken {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DelegationTokensImage {
     pub tokens: OrdMap<String, Arc<DelegationToken>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_wire::common::random::Random;
+
+    use super::*;
+
+    #[test]
+    fn the_changed_acls_are_those_that_a_full_comparison_finds() {
+        const IDS: u64 = 3000;
+        let (mut random, mut image) = (Random::new(1), AclsImage::default());
+        for round in 0..300 {
+            let older = image.clone();
+            for _ in 0..1 + random.below(if round % 10 == 0 { 500 } else { 3 }) {
+                let id = Uuid::from_u128(random.below(IDS).into());
+                let entry = AccessControlEntry {
+                    id,
+                    resource_type: 2,
+                    resource_name: round.to_string(),
+                    pattern_type: 3,
+                    principal: "User:a".to_owned(),
+                    host: "*".to_owned(),
+                    operation: 3,
+                    permission_type: 3,
+                };
+                match random.below(3) {
+                    0 => image.entries.remove(&id),
+                    _ => image.entries.insert(id, Arc::new(entry)),
+                };
+            }
+
+            let ids = (0..IDS).map(|id| Uuid::from_u128(id.into()));
+            let expected = ids.filter(|id| older.entries.get(id) != image.entries.get(id));
+            assert_eq!(
+                image.changed_ids(&older),
+                Vec::from_iter(expected),
+                "round {round}"
+            );
+        }
+    }
 }

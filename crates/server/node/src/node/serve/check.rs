@@ -353,7 +353,7 @@ fn check_metadata(
         warn_of_missing_registry(&stored.image, config.originals());
     }
     if config.authorizer.is_some() {
-        warn_of_unmatchable_hosts(&stored.image, |_| true);
+        warn_of_unmatchable_hosts(&stored.image, stored.image.acls.entries.keys());
     }
     Ok(stored)
 }
