@@ -923,3 +923,32 @@ fn every_kind_of_coordinator_is_found() {
         ErrorCode::InvalidRequest.code()
     );
 }
+
+#[test]
+fn a_short_lived_group_logs_each_event_once() {
+    let log = tempfile::NamedTempFile::new().expect("a file");
+    let broker = Broker::start_command(
+        test_support::broker::command(
+            &[&["--ephemeral", "--listen", "127.0.0.1:0"], &OPTIONS[..]].concat(),
+        )
+        .env("KAFKA_LOG", "info")
+        .stderr(log.reopen().expect("opened")),
+    );
+    let mut member = Member::new(&broker, "brief", None);
+    member.join_alone();
+    assert_eq!(member.leave(), ErrorCode::None);
+    assert_eq!(broker.terminate(), Some(0));
+
+    let log = std::fs::read_to_string(&log).expect("read");
+    let lines = Vec::from_iter(log.lines().filter(|line| line.contains("brief")));
+    let events = [
+        "preparing to rebalance",
+        "stabilized",
+        "member left",
+        "group is now empty",
+    ];
+    assert_eq!(lines.len(), events.len(), "{lines:#?}");
+    for (line, event) in lines.iter().zip(events) {
+        assert!(line.contains(event), "{lines:#?}");
+    }
+}

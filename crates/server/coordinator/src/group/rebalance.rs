@@ -37,12 +37,15 @@ impl ClassicGroup {
 
         let is_initial = self.is_in(ClassicGroupState::Empty);
         self.transition_to(step.now, ClassicGroupState::PreparingRebalance);
-        tracing::info!(
-            group = self.group_id,
-            generation = self.generation_id,
-            reason,
-            "preparing to rebalance"
-        );
+        // The removal of the last member is already logged, with its reason.
+        if !self.members.is_empty() {
+            tracing::info!(
+                group = self.group_id,
+                generation = self.generation_id,
+                reason,
+                "preparing to rebalance"
+            );
+        }
         if is_initial {
             // A new group's members arrive one by one. A short delay avoids a rebalance for each.
             let delay_ms = step.config.initial_rebalance_delay_ms;

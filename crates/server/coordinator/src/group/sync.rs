@@ -145,7 +145,7 @@ impl ClassicGroup {
             .into_iter()
             .map(|a| (a.member_id, a.assignment))
             .collect();
-        tracing::info!(
+        tracing::debug!(
             group = self.group_id,
             generation = self.generation_id,
             members = self.members.len(),
