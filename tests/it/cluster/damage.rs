@@ -440,8 +440,18 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
     );
     assert_eq!(broker.terminate(), Some(0));
 
+    // Nobody reads the records after this restart.
+    let broker = Broker::start_in(&data);
+    let health = format!("ottla health --bootstrap-server {}", broker.address);
+    wait_until_async("health still reports the damage", async || {
+        run_tool_json(&health).await.1.to_string().contains(&advice)
+    })
+    .await;
+    assert_eq!(broker.terminate(), Some(0));
+
     let output = call(&advice).output().await;
     assert!(output.status.success(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("other replicas"));
     let broker = Broker::start_in(&data);
     let line = format!(
         "kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end",
@@ -506,5 +516,47 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
         0,
         "later",
     )
+    .await;
+}
+
+#[tokio::test]
+async fn accepting_a_loss_warns_of_other_replicas() {
+    let mut cluster = start_with_records().await;
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    let data = cluster.dir.path().join("data-3");
+    overwrite(&segment_paths(&data.join("t-0"))[0], 100, &[0; 100]);
+
+    let output = call(&format!("ottla check --accept-loss t-0 {}", data.display()))
+        .output()
+        .await;
+
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("t-0 has other replicas"),
+        "{output:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_scrub_fails_if_a_log_directory_is_offline() {
+    let cluster = Cluster::new_unformatted();
+    let [first, second] = ["data-3", "second"].map(|name| cluster.dir.path().join(name));
+    cluster.nodes[2].add_properties(&format!(
+        "log.dirs={},{}",
+        first.display(),
+        second.display()
+    ));
+    let cluster = cluster.started();
+    run_ok(&cluster, "ottla cluster scrub --id 3");
+    std::fs::rename(&second, cluster.dir.path().join("gone")).expect("moved");
+
+    let scrub = format!(
+        "ottla cluster scrub --id 3 --bootstrap-server {}",
+        cluster.bootstrap()
+    );
+    wait_until_async("the scrub reports the directory", async || {
+        let output = call(&scrub).output().await;
+        output.status.code() == Some(1)
+            && String::from_utf8_lossy(&output.stderr).contains("second is offline")
+    })
     .await;
 }

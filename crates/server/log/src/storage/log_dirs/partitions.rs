@@ -11,6 +11,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -32,6 +33,7 @@ use crate::storage::quarantine::start_retention;
 
 /// The logs whose small files are synced together. A flush or truncation of one waits for them all.
 const LOGS_PER_SYNC: usize = 32;
+const REMOVAL_BACKOFF_MS: u64 = 5000;
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
 struct CreationGuard<'a> {
@@ -262,7 +264,14 @@ impl LogDirs {
             .map(|(_, path)| path)
             .collect();
         for path in due {
-            if let Err(error) = fs::remove_dir_all(&path) {
+            let Err(error) = fs::remove_dir_all(&path) else {
+                continue;
+            };
+            // FUSE and NFS keep an open file under a hidden name until its last reader closes it.
+            if let ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy = error.reason.kind() {
+                tracing::debug!(%error, "a deleted partition is still in use");
+                self.deleted().push((now_ms + REMOVAL_BACKOFF_MS, path));
+            } else {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }
