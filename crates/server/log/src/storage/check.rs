@@ -272,6 +272,20 @@ impl<'a> Checker<'a> {
         }
         self.check_duplicates(before);
         let checked: Vec<CheckedLog> = self.logs[before..].to_vec();
+
+        // A missing log that also has a recovery point is reported for that, below.
+        let is_unknown = |tp: &&TopicPartition| {
+            !recovery_points.contains_key(tp)
+                && !fs::is_dir(&dir.join(tp.to_string()))
+                && !checked.iter().any(|log| log.topic_partition == **tp)
+        };
+        for topic_partition in starts.keys().filter(is_unknown) {
+            self.without_log.push((
+                dir.join(checkpoint::LOG_START_OFFSET_CHECKPOINT),
+                topic_partition.clone(),
+            ));
+        }
+
         let committed = [
             (
                 checkpoint::RECOVERY_POINT_CHECKPOINT,
