@@ -571,6 +571,9 @@ pub(super) fn producer_config(
                 ..profile
             })
         }));
+
+        // An idempotent producer would ask the cluster for a producer id.
+        builder = builder.flag("enable.idempotence", "false");
     }
 
     if let Some((_, property, _)) = partitioner_flag::read(options) {
