@@ -314,7 +314,10 @@ fn subcommands_validate_before_changing_anything() {
     run(&["create", "sink.json", "source.properties"]);
     assert_refused(
         &mut connect_command(&worker, &["create", "sink.json"]),
-        "'ottla connect apply' replaces",
+        &format!(
+            "'ottla connect apply sink.json --url {}' replaces",
+            worker.url
+        ),
     );
     std::fs::write(worker.path("read.json"), run(&["show", "sink"])).expect("written");
     assert_eq!(

@@ -70,6 +70,9 @@ async fn a_property_overrides_the_file_and_a_flag_overrides_both() {
         assert_eq!(run_ok(call(&line).within(folder.path())).await, "t\n");
     }
 
+    let registry = "ottla schemas list -X schema.registry.url=http://localhost:1 -X max.retries=0";
+    assert_fails(call(registry), "localhost:1").await;
+
     let nameless = call(&format!("kafka-topics --list -b {address} -X s3cret"));
     assert_fails(nameless, "-X and --command-property take NAME=VALUE\n").await;
 }

@@ -227,7 +227,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
         ),
         (
             "produce t -p 4",
-            "add partitions with ottla topics alter t --partitions 5",
+            "add partitions with 'ottla topics alter t --partitions 5 --bootstrap-server ",
         ),
         (
             "consume t -f --exit-at-end",

@@ -77,8 +77,9 @@ pub(crate) async fn store_connectors(
         let (name, config) = (&connector.name, json!(connector.config));
         let stored = client.find(&connector_path(name, "/config")).await?;
         if stored.is_some() && !may_replace {
+            let path = ottla_wire::common::escape::shell_word(path);
             return Err(Failure::new(format!("the connector '{name}' exists"))
-                .advise("'ottla connect apply' replaces its config")
+                .advise(format!("'ottla connect apply {path}' replaces its config"))
                 .into());
         }
         validate(session, client, path, &config).await?;

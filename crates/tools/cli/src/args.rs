@@ -109,12 +109,12 @@ pub fn with_general_args(mut command: Command) -> Command {
     if connects_to_brokers {
         command = command.arg(connection::connect_to());
     }
-    if connects_to_brokers && !has_any(&command, &["command-property"]) {
+
+    // Every tool that connects to a broker or registry also accepts `-X` and `--profile`.
+    let connects = connects_to_brokers || has_any(&command, &["schema-registry"]);
+    if connects && !has_any(&command, &["command-property"]) {
         command = command.arg(connection::client_property());
     }
-
-    // Every tool that connects to a broker or registry also accepts `--profile`.
-    let connects = connects_to_brokers || has_any(&command, &["schema-registry"]);
     if connects {
         let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the \
                     current profile]";

@@ -140,7 +140,9 @@ fn command_length(text: &str) -> Option<usize> {
     let mut rest = text;
     loop {
         let (before, after) = rest.split_once('\'')?;
-        if !before.ends_with([' ', '=', '$']) {
+        let is_value =
+            before.ends_with('=') && after.starts_with(|it| !matches!(it, ' ' | ',' | '.' | ';'));
+        if !is_value && !before.ends_with([' ', '$']) {
             return Some(text.len() - after.len() - 1);
         }
 

@@ -22,7 +22,8 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
         .or(session.variable("KAFKA_PROFILE"))
         .is_some_and(|name| !name.trim().is_empty());
     let mut own = BTreeMap::new();
-    if !has_profile && !options.has("command-config") {
+    let has_url = options.client_properties()?.contains_key(URL);
+    if !has_profile && !has_url && !options.has("command-config") {
         own.extend(
             [(URL, local_registry::URL), ("max.retries", "0")]
                 .map(|(key, value)| (key.to_owned(), value.to_owned())),
