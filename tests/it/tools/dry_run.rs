@@ -306,6 +306,7 @@ const MUTATING_COMMANDS: &[&str] = &[
     "kafka-configs --alter --client-metrics m --delete-config interval.ms",
     "kafka-configs --alter --user u --add-config producer_byte_rate=1",
     "kafka-configs --alter --user u --add-config SCRAM-SHA-256=[password=x]",
+    "kafka-console-producer --topic t --generate pageviews --count 3",
     "kafka-consumer-groups --delete --group g",
     "kafka-consumer-groups --delete-offsets --group g --topic t",
     "kafka-consumer-groups --reset-offsets --group g --topic t --to-latest",
@@ -484,9 +485,16 @@ async fn no_tools_dry_run_sends_a_change() {
             .expect("readable")
             .contains("dry\\-run");
         // Skip tools that need a registry, worker or bucket. Their dry runs are tested in
-        // tests/it/registry/schemas.rs, tests/connect/commands.rs and tests/it/tiered/restore.
-        let has_dry_run =
-            has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
+        // tests/it/registry, tests/connect/commands.rs and tests/it/tiered/restore.
+        let needs_service = [
+            "kafka-avro-console-producer",
+            "kafka-json-schema-console-producer",
+            "kafka-protobuf-console-producer",
+            "ottla-connect",
+            "ottla-restore",
+            "ottla-schemas",
+        ];
+        let has_dry_run = has_dry_run && !needs_service.contains(&tool);
         assert!(
             !has_dry_run
                 || MUTATING_COMMANDS
