@@ -227,6 +227,43 @@ fn an_unsupported_security_variable_is_rejected() {
 }
 
 #[test]
+fn a_renewal_of_the_files_that_variables_name_is_picked_up() {
+    let container = with_listener("SASL_SSL", "SSL").with(
+        "KAFKA_SSL_KEYSTORE_TYPE=PEM KAFKA_SSL_TRUSTSTORE_TYPE=PEM \
+         KAFKA_SSL_KEYSTORE_KEY_FILE={dir}/tls.key \
+         KAFKA_LISTENER_NAME_SASL_SSL_SSL_KEYSTORE_CERTIFICATE_CHAIN_FILE={dir}/tls.crt \
+         KAFKA_SSL_TRUSTSTORE_CERTIFICATES_FILE={dir}/ca.pem",
+    );
+    container.mount(
+        "mounted.properties",
+        "ssl.keystore.key=replaced\nssl.keystore.certificate.chain=replaced",
+    );
+
+    // Only a client that trusts the second authority tells the two certificates apart.
+    let [old, new] = ["CN=old", "CN=new"]
+        .map(|name| Authority::new(name, Validity::days(90)).expect("an authority"));
+    container.mount("ca.pem", &[old.certificate(), new.certificate()].concat());
+    container.mount("new.pem", new.certificate());
+    let client = "security.protocol=SSL\nssl.ca.location={dir}/new.pem";
+    let install = |authority: &Authority| {
+        let issued = authority
+            .issue("CN=broker", &["127.0.0.1"], Validity::days(30))
+            .expect("a certificate");
+        container.mount("tls.key", issued.key.expose());
+        container.mount("tls.crt", &issued.certificate);
+    };
+
+    install(&old);
+    let _node = container.start();
+    assert!(!can_connect(&container, client));
+
+    install(&new);
+    wait_until("the node serves the new certificate", || {
+        can_connect(&container, client)
+    });
+}
+
+#[test]
 fn listener_variables_and_secret_files_become_the_right_properties() {
     let container = with_listener("SASL_SSL", "SASL_SSL").with(
         "KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH=required KAFKA_LISTENER_NAME_SASL_SSL_SCRAM_SHA_256_SASL_JAAS_CONFIG_FILE={dir}/jaas",

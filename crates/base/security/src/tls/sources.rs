@@ -317,10 +317,17 @@ impl<'a> StoreSource<'a> {
         settings: &'a Settings,
         properties: &[&'static str],
     ) -> Result<Option<StoreSource<'a>>, SettingError> {
-        let set: Vec<_> = properties
+        let mut set: Vec<_> = properties
             .iter()
             .filter_map(|property| Some((*property, settings.text(property)?)))
             .collect();
+
+        // A listener's own source replaces the one for all listeners, whatever its form.
+        let is_own = |(property, _): &(&str, &str)| settings.name(property) != *property;
+        if set.iter().any(is_own) {
+            set.retain(is_own);
+        }
+
         match set[..] {
             // In librdkafka, `probe` means the system CAs.
             [] | [("ssl.ca.location", "probe")] => Ok(None),

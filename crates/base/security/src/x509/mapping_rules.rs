@@ -1,7 +1,7 @@
 //! `ssl.principal.mapping.rules`: maps subjects to user names. Source: `SslPrincipalMapper`.
 //!
-//! Differs: an empty user name is rejected, because all clients would share it. A malformed
-//! replacement fails at startup rather than on connect.
+//! Differs: a rule may not turn a subject into an empty user name, because all clients would share
+//! it. A malformed replacement fails at startup rather than on connect.
 
 use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
@@ -65,7 +65,9 @@ impl MappingRules {
             Rule::Replace(replace) => replace.apply(subject).transpose(),
         });
         match found {
-            Some(Ok(name)) if name.is_empty() => Err(refusal("gives an empty name to")),
+            Some(Ok(name)) if name.is_empty() && !subject.is_empty() => {
+                Err(refusal("gives an empty name to"))
+            }
             Some(Ok(name)) => Ok(name),
             Some(Err(_)) => Err(refusal("takes too long to match")),
             None => Err(refusal("has no rule for")),

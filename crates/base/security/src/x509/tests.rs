@@ -20,7 +20,7 @@ fn subject_names_and_principals_match_java() {
         assert_eq!(Name::from_der(&der).unwrap().text(), subject, "{line}");
         assert_eq!(
             map(&rules, &subject).ok(),
-            user.filter(|user| !user.is_empty()),
+            user.filter(|user| !user.is_empty() || subject.is_empty()),
             "{line}"
         );
     }
@@ -40,6 +40,14 @@ fn mapping_rule_regexes_match_java() {
         let rules = MappingRules::parse(&format!("RULE:{regex}/{replacement}/")).unwrap();
         assert_eq!(rules.apply(&subject).ok(), matches.then_some(all), "{line}");
     }
+}
+
+#[test]
+fn an_empty_subject_is_mapped_like_any_other() {
+    assert_eq!(map("DEFAULT", "").as_deref(), Ok(""));
+    assert_eq!(map("RULE:CN=(.*)/$1/,DEFAULT", "").as_deref(), Ok(""));
+    assert_eq!(map("RULE:^$/node/", "").as_deref(), Ok("node"));
+    assert!(map("RULE:CN=(.*)/$1/", "").is_err());
 }
 
 #[test]

@@ -32,6 +32,16 @@ type Properties = BTreeMap<String, String>;
 /// The directory of the key and password files that environment variables refer to.
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
+/// The properties that hold PEM text, each with the property that names a file instead.
+const PEM_LOCATIONS: [(&str, &str); 6] = [
+    ("ssl.keystore.key", "ssl.key.location"),
+    ("ssl.key.pem", "ssl.key.location"),
+    ("ssl.keystore.certificate.chain", "ssl.certificate.location"),
+    ("ssl.certificate.pem", "ssl.certificate.location"),
+    ("ssl.truststore.certificates", "ssl.ca.location"),
+    ("ssl.ca.pem", "ssl.ca.location"),
+];
+
 /// The listener settings, whose defaults apply all together or not at all.
 const LISTENER_CONFIGS: [&str; 7] = [
     "process.roles",
@@ -77,9 +87,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             .unwrap_or_default(),
     );
 
-    let mut set = properties_from_env(&property_variables(&environment, &mounted), |path| {
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
-    })?;
+    let mut set = properties_from_env(&property_variables(&environment, &mounted), read_file)?;
     set.extend(bitnami::run_value_commands(variables)?);
     let mut set = with_newer_names(set);
     volumes::choose(session, &mut defaults, &mounted, is_bitnamis, &mut set);
@@ -144,6 +152,25 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
         .collect_map()
 }
 
+fn read_file(path: &str) -> anyhow::Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
+}
+
+/// Sets the property `name` to `text`, the content of the file at `path`. Keys and certificates are
+/// set by their path instead, so that the node picks up a renewal.
+fn set_from_file(all: &mut Properties, name: String, path: &str, mut text: &str) {
+    for (inline, location) in PEM_LOCATIONS {
+        if let Some(prefix) = name.strip_suffix(inline)
+            && Path::new(path).is_file()
+        {
+            all.insert(format!("{prefix}{location}"), path.to_owned());
+            // The empty value overrides that of a mounted file, which would conflict.
+            text = "";
+        }
+    }
+    all.insert(name, text.trim_end_matches(['\r', '\n']).to_owned());
+}
+
 /// Returns the properties that these variables set. `read` reads a file that a variable names.
 fn properties_from_env(
     variables: &BTreeMap<String, String>,
@@ -153,7 +180,7 @@ fn properties_from_env(
     let mut all = BTreeMap::new();
     for (variable, value) in variables {
         if let Some(name) = variables::property_from_file(variable) {
-            all.insert(name, secret(value)?);
+            set_from_file(&mut all, name, value, &read(value)?);
         } else if let Some(name) = variables::property(variable) {
             let is_about_security = [
                 "ssl.",

@@ -2,11 +2,10 @@
 //! dots, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` would otherwise configure a listener
 //! named `sasl`.
 
-use anyhow::Context;
 use ottla_log::metadata::config::variables;
 use ottla_wire::internal::SharedSort;
 
-use super::Properties;
+use super::{Properties, read_file, set_from_file};
 
 /// A listener of this node, or a controller listener that it connects to.
 pub(super) struct Listener {
@@ -87,9 +86,7 @@ pub(super) fn restore_listener_names(
             .filter(|_| !variables::is_known(&name))
             .and_then(|it| restore_name(it, &listeners))
         {
-            let text =
-                std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
-            all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());
+            set_from_file(&mut all, stem, &value, &read_file(&value)?);
         } else {
             all.insert(name, value);
         }
