@@ -129,7 +129,10 @@ async fn the_logs_explain_a_series_of_failures() {
     wait_for_log_line(
         &cluster,
         ALL,
-        &["set the password of alice for SCRAM-SHA-256"],
+        &[
+            "set the password of alice for SCRAM-SHA-256",
+            "by User:ANONYMOUS from 127.",
+        ],
     );
     for (change, change_kind) in [
         ("--add-config cordoned.log.dirs=*", "cordoned"),

@@ -228,10 +228,10 @@ fn an_unsupported_security_variable_is_rejected() {
 
 #[test]
 fn a_renewal_of_the_files_that_variables_name_is_picked_up() {
-    let container = with_listener("SASL_SSL", "SSL").with(
+    let container = with_listener("MY_TLS", "SSL").with(
         "KAFKA_SSL_KEYSTORE_TYPE=PEM KAFKA_SSL_TRUSTSTORE_TYPE=PEM \
          KAFKA_SSL_KEYSTORE_KEY_FILE={dir}/tls.key \
-         KAFKA_LISTENER_NAME_SASL_SSL_SSL_KEYSTORE_CERTIFICATE_CHAIN_FILE={dir}/tls.crt \
+         KAFKA_LISTENER_NAME_MY_TLS_SSL_KEYSTORE_CERTIFICATE_CHAIN_FILE={dir}/tls.crt \
          KAFKA_SSL_TRUSTSTORE_CERTIFICATES_FILE={dir}/ca.pem",
     );
     container.mount(

@@ -32,7 +32,7 @@ pub(super) fn handshake(connection: &mut Connection, mechanism: &str, version: i
     )
 }
 
-fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
+pub(super) fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
     assert_eq!(handshake(connection, "PLAIN", 1), ErrorCode::None);
     let auth_bytes = format!("\0{user}\0s3cret-{}", &user[..1]).into();
     connection.call(
@@ -44,7 +44,7 @@ fn log_in(connection: &mut Connection, user: &str) -> SaslAuthenticateResponse {
     )
 }
 
-fn logged_in(node: &SecuredBroker, user: &str) -> Connection {
+pub(super) fn logged_in(node: &SecuredBroker, user: &str) -> Connection {
     let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
     assert_eq!(log_in(&mut connection, user).error_code, 0);
     connection
@@ -283,9 +283,9 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
             .await
             .expect("delivered");
     }
-    node.configs("--alter --user carol --delete-config SCRAM-SHA-256")
+    node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-2]")
         .await
-        .expect("deleted");
+        .expect("changed");
     // The idle admin client's session has expired: it is older than those the producer renewed.
     let error = admin
         .describe_topics(&["t".to_owned()])

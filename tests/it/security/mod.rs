@@ -16,6 +16,7 @@ mod renewals;
 mod strimzi;
 mod tls;
 mod tokens;
+mod users;
 mod web;
 
 use std::net::SocketAddr;

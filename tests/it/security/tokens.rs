@@ -99,6 +99,29 @@ async fn a_token_logs_in_after_a_restart_and_until_it_is_expired() {
 }
 
 #[tokio::test]
+async fn tokens_end_with_their_owner_only_in_the_single_user_store() {
+    for has_store in [true, false] {
+        let secured =
+            SecuredBroker::start(&format!("{KEY}\nsasl.metadata.users.enable={has_store}"));
+        secured
+            .configs("--alter --user alice --add-config SCRAM-SHA-256=[password=s3cret-a]")
+            .await
+            .expect("a user");
+        let of_alice = secured.tokens(ALICE, "--create").await.expect("created");
+        let of_bob = secured.tokens(BOB, "--create").await.expect("created");
+
+        secured
+            .configs("--alter --user alice --delete-config SCRAM-SHA-256")
+            .await
+            .expect("removed");
+        let logs_in =
+            async |token: &Value| secured.connect("SASL_SSL", &login(token)).await.is_ok();
+        assert_eq!(logs_in(&of_alice).await, !has_store);
+        assert!(logs_in(&of_bob).await);
+    }
+}
+
+#[tokio::test]
 async fn the_controller_removes_expired_tokens() {
     let secured = SecuredBroker::start(&format!(
         "{KEY}\ndelegation.token.expiry.check.interval.ms=10"

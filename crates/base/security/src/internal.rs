@@ -24,7 +24,9 @@ pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::server::check_mechanisms;
-pub use crate::sasl::user_store::{INITIAL_USERS_FILE, NODE_USER, UserStore};
+pub use crate::sasl::user_store::{
+    INITIAL_USERS_FILE, METADATA_USERS_ENABLE, NODE_USER, UserStore,
+};
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;

@@ -467,7 +467,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
     let (user, mechanism, old, command) = credential(call).await?;
     let (name, has_single_store) = (mechanism.name(), admin.has_single_user_store().await?);
-    // A single store drops the mechanisms that a request omits, so set all that the user has.
+    // With a single store, the old password must end for all mechanisms that the user has.
     let existing = if has_single_store {
         credentials(call).await?.remove(user).unwrap_or_default()
     } else {
@@ -527,18 +527,24 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     old.ok_or_else(|| {
         Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
     })?;
-    let request = [(
-        user.to_owned(),
-        vec![UserScramCredentialAlteration::Deletion { mechanism }],
-    )]
-    .into();
+    let (mut mechanisms, mut scope, mut other) = (vec![mechanism], name, None);
+    if admin.has_single_user_store().await? {
+        let existing = credentials(call).await?.remove(user).unwrap_or_default();
+        mechanisms = existing
+            .iter()
+            .filter_map(|(name, _)| Mechanism::from_name(name))
+            .collect();
+        scope = "the brokers and all services";
+    } else {
+        other = other_mechanism_warning(call, user, mechanism).await?;
+    }
+    let deletions = mechanisms
+        .into_iter()
+        .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism });
+    let request = BTreeMap::from([(user.to_owned(), deletions.collect())]);
     let apply = async move {
         single_result(admin.alter_user_scram_credentials(&request).await)
             .map(|()| format!("The password of '{user}' was deleted."))
-    };
-    let (scope, other) = match admin.has_single_user_store().await? {
-        true => ("the brokers and all services", None),
-        false => (name, other_mechanism_warning(call, user, mechanism).await?),
     };
     let effect = format!("The password of user '{user}' for {scope} will be deleted.");
     let plan = ChangePlan::new(
@@ -548,7 +554,7 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     Ok(plan
         .warn(other)
-        .warn(["The user's ACLs and open broker connections are not affected"])
+        .warn(["The user's ACLs are not affected"])
         .require_confirmation(user))
 }
 

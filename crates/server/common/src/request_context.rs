@@ -146,6 +146,10 @@ pub struct ConnectionFacts {
     pub loaded_bytes: Mutex<Vec<SemaphorePermit<'static>>>,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
+    /// Set during a request that may remove the connection's own user: whether to close the
+    /// connection after the response.
+    #[doc(hidden)]
+    pub postponed_close: Mutex<Option<bool>>,
 }
 
 impl ConnectionFacts {
@@ -193,6 +197,18 @@ impl ConnectionFacts {
     pub fn close(&self) -> bool {
         let open = self.task.get().filter(|task| !task.is_finished());
         open.inspect(|task| task.abort()).is_some()
+    }
+
+    /// Like [`ConnectionFacts::close`], but lets a request that changes users send its response.
+    #[doc(hidden)]
+    pub fn close_unless_postponed(&self) -> bool {
+        match &mut *self.postponed_close.lock() {
+            Some(is_due) => {
+                *is_due = true;
+                true
+            }
+            None => self.close(),
+        }
     }
 
     /// Sets the client's name and version. Only the first call has an effect, as in Kafka.

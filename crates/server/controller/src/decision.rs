@@ -16,6 +16,9 @@ use self::change_summary::{ChangeKind, ChangeSummary};
 use super::Controller;
 use super::operation::{Operation, PeriodicTask};
 
+/// Begins the cause of a decision that a client or an operator asked for.
+const REQUEST_CAUSE: &str = "the request ";
+
 /// The log line of a controller decision, written once its records are committed.
 #[derive(Debug)]
 pub struct Decision {
@@ -93,6 +96,14 @@ impl Decision {
             .map(|decision| Decision { cause, ..decision })
     }
 
+    /// Names the client in the cause, unless the request is one of the nodes' routine ones.
+    #[doc(hidden)]
+    pub fn set_requester(&mut self, requester: &str) {
+        if self.cause.starts_with(REQUEST_CAUSE) {
+            self.cause = format!("{} by {requester}", self.cause);
+        }
+    }
+
     /// Logs the decision. `offset` is the metadata log offset of its first record.
     pub fn log(&self, offset: i64) {
         let (cause, partitions) = (self.cause.as_str(), self.partitions);
@@ -148,7 +159,7 @@ fn describe_cause(
             "no replica in sync is alive (unclean.leader.election.enable)"
         }
         Operation::SweepTokens(_) => "the tokens have expired",
-        requested => return format!("the request {}", requested.name()),
+        requested => return format!("{REQUEST_CAUSE}{}", requested.name()),
     };
     cause.to_owned()
 }

@@ -100,30 +100,18 @@ impl Controller {
             mechanisms.push(mechanism);
             self.validate_credential(change)?;
             match change {
-                CredentialChange::Delete(_) => {
-                    let record = RemoveUserScramCredentialRecord {
-                        name: user.to_owned(),
-                        mechanism,
-                        ..Default::default()
-                    };
-                    removed.push(VersionedRecord::new(record, 0));
-                }
+                CredentialChange::Delete(_) => removed.push(credential_removal(user, mechanism)),
                 CredentialChange::Upsert(upsertion) => added.extend(credential_record(upsertion)),
             }
         }
         if let Some(store) = &self.user_store {
-            removed = self.invalidate_passwords(store, user, added.is_empty(), request)?;
-            for other in self
-                .mechanisms_of(user)
-                .filter(|code| !mechanisms.contains(code))
-                .filter_map(Mechanism::from_code)
-            {
-                let (name, user) = (other.name(), user.escape_debug());
-                tracing::warn!(
-                    "also deleting {name} of {user}, who has one password; to keep both \
-                     mechanisms, set them in one request"
-                );
-            }
+            removed.extend(self.user_store_records(
+                store,
+                user,
+                &mechanisms,
+                !added.is_empty(),
+                request,
+            )?);
         }
         Ok([removed, added].concat())
     }
@@ -170,6 +158,15 @@ impl Controller {
             _ => Ok(()),
         }
     }
+}
+
+pub(crate) fn credential_removal(user: &str, mechanism: i8) -> VersionedRecord {
+    let record = RemoveUserScramCredentialRecord {
+        name: user.to_owned(),
+        mechanism,
+        ..Default::default()
+    };
+    VersionedRecord::new(record, 0)
 }
 
 fn credential_record(upsertion: &ScramCredentialUpsertion) -> Option<VersionedRecord> {

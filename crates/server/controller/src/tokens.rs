@@ -201,6 +201,12 @@ impl Controller {
         }
     }
 
+    /// Returns the records that remove all tokens of the principal `owner`.
+    pub(crate) fn token_removals(&self, owner: &str) -> Vec<VersionedRecord> {
+        let owned = self.tokens().filter(|token| token.owner == owner);
+        owned.map(removal_record).collect()
+    }
+
     fn token_key<'a, Q>(
         &self,
         operation: &'a TokenOperation<Q>,

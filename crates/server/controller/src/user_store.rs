@@ -1,4 +1,4 @@
-//! The controller's rules for the single user store of `ottla serve --secure`; see [`UserStore`].
+//! The controller's rules for the single user store; see [`UserStore`].
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use ottla_security::sasl::ScramUser;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{
-    AlterUserScramCredentialsRequest, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
-};
+use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, UserScramCredentialRecord};
 
 use super::Controller;
 use super::api_error::ApiError;
+use super::scram::credential_removal;
 
 impl Controller {
     #[doc(hidden)]
@@ -29,7 +28,7 @@ impl Controller {
         let Some(store) = self
             .user_store
             .as_ref()
-            .filter(|_| self.metadata_version().has_scram())
+            .filter(|store| store.has_file && self.metadata_version().has_scram())
         else {
             return Vec::new();
         };
@@ -84,45 +83,64 @@ impl Controller {
         records
     }
 
-    /// Returns the records that invalidate all passwords of a user whom `request` changes.
-    pub(crate) fn invalidate_passwords(
+    /// Checks a change of `user`'s `changed` mechanisms, which sets at least one or only deletes.
+    /// Returns the further records: a generated password ends with any change, and the delegation
+    /// tokens end with the user.
+    pub(crate) fn user_store_records(
         &self,
         store: &UserStore,
         user: &str,
-        is_removal: bool,
+        changed: &[i8],
+        sets_password: bool,
         request: &AlterUserScramCredentialsRequest,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         let refused = |text: String| Err(ApiError::new(ErrorCode::UnacceptableCredential, text));
-        if is_marker(user) || (user == NODE_USER && !is_removal) {
+        if is_marker(user) || (user == NODE_USER && sets_password) {
             return refused("This name is reserved for the nodes; choose another".to_owned());
         }
-        let remains = |name: &String| {
-            self.has_password(name)
-                && request
-                    .deletions
-                    .iter()
-                    .all(|deletion| deletion.name != *name)
+
+        let remains = |name: &str| {
+            self.mechanisms_of(name).any(|mechanism| {
+                let mut deletions = request.deletions.iter();
+                deletions.all(|it| it.name != name || it.mechanism != mechanism)
+                    && !(name == user && self.is_imported(name, mechanism))
+            })
         };
+        let is_removal = !sets_password && !remains(user);
         if is_removal
             && store.administrators.iter().any(|name| name == user)
-            && !store.administrators.iter().any(remains)
+            && !store.administrators.iter().any(|name| remains(name))
         {
             return refused(format!(
                 "{user} is the last super user with a password; change the password instead"
             ));
         }
+
         let marker = store
             .passwords
             .get(user)
             .and_then(|password| self.new_marker(&store.fingerprint(user, password.expose())));
-        Ok(self
-            .credential_removals(user)
-            .into_iter()
+        let mut records: Vec<_> = self
+            .mechanisms_of(user)
+            .filter(|mechanism| !changed.contains(mechanism) && self.is_imported(user, *mechanism))
+            .map(|mechanism| credential_removal(user, mechanism))
             .chain(marker)
-            .collect())
+            .collect();
+        if is_removal {
+            records.extend(self.token_removals(&format!("User:{user}")));
+        }
+        Ok(records)
     }
 
-    pub(crate) fn mechanisms_of(&self, user: &str) -> impl Iterator<Item = i8> {
+    /// Returns whether a credential is a generated password, whose salt names a marker.
+    fn is_imported(&self, user: &str, mechanism: i8) -> bool {
+        let credentials = &self.image.scram.credentials;
+        credentials
+            .get(&(mechanism, user.to_owned()))
+            .is_some_and(|credential| self.has_password(&marker_name(&credential.salt)))
+    }
+
+    fn mechanisms_of(&self, user: &str) -> impl Iterator<Item = i8> {
         let all = [Mechanism::ScramSha256.code(), Mechanism::ScramSha512.code()].into_iter();
         all.filter(move |mechanism| {
             self.image
@@ -133,17 +151,12 @@ impl Controller {
     }
 
     fn has_password(&self, user: &str) -> bool {
-        self.mechanisms_of(user).next().is_some()
+        self.image.scram.has_user(user)
     }
 
     fn credential_removals(&self, user: &str) -> Vec<VersionedRecord> {
-        let removal = |mechanism| RemoveUserScramCredentialRecord {
-            name: user.to_owned(),
-            mechanism,
-            ..Default::default()
-        };
         self.mechanisms_of(user)
-            .map(|mechanism| VersionedRecord::new(removal(mechanism), 0))
+            .map(|mechanism| credential_removal(user, mechanism))
             .collect()
     }
 

@@ -46,6 +46,7 @@ use super::metrics::Metrics;
 use super::metrics::telemetry::Telemetry;
 use super::net::follower_connections::FollowerConnections;
 use super::net::request_memory::RequestMemory;
+use super::net::user_connections::UserConnections;
 use super::quota::Quotas;
 use super::rejected_records::RejectedRecords;
 use super::remote_reads::RemoteReads;
@@ -66,6 +67,7 @@ pub struct Node {
     /// The brokers that send their heartbeats to this node.
     pub heartbeat_connections: HeartbeatConnections,
     pub follower_connections: Arc<FollowerConnections>,
+    pub user_connections: Arc<UserConnections>,
     pub metadata: Arc<MetadataCache>,
     /// `None` if the node has no authorizer; see [`Node::access`].
     pub access_control: Option<Arc<AccessControl>>,

@@ -27,20 +27,22 @@ impl PlainServer {
             .below("user_")
             .map(|(user, password)| (user.to_owned(), Secret::new(password)))
             .collect();
-        // A listener with the operator's own list of users admits only those.
+        // With only a file, a listener that has the operator's own list of users admits only those.
         let store = store.filter(|store| {
-            passwords
-                .get(NODE_USER)
-                .is_some_and(|own| store.node_password.matches(own.expose().as_bytes()))
+            store.is_for_all_listeners
+                || passwords
+                    .get(NODE_USER)
+                    .is_some_and(|own| store.node_password.matches(own.expose().as_bytes()))
         });
         PlainServer { passwords, store }
     }
 
     pub(super) fn has_users(&self) -> bool {
-        !self.passwords.is_empty()
+        !self.passwords.is_empty() || self.store.is_some()
     }
 
-    pub(super) fn check(&self, message: &[u8], users: &dyn Users) -> Result<Step, Refusal> {
+    /// Also returns whether the password is one from the metadata rather than the JAAS entry.
+    pub(super) fn check(&self, message: &[u8], users: &dyn Users) -> Result<(Step, bool), Refusal> {
         const INVALID: &str = "Authentication failed: Invalid username or password";
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
@@ -73,10 +75,10 @@ impl PlainServer {
             .passwords
             .get(user)
             .filter(|listed| !is_imported(listed));
-        if !expected
+        let is_listed = expected
             .unwrap_or(&Secret::new(""))
-            .matches(password.as_bytes())
-        {
+            .matches(password.as_bytes());
+        if !is_listed {
             let verified = self
                 .store
                 .as_ref()
@@ -94,9 +96,10 @@ impl PlainServer {
             }
         }
         check_authorization_id(authorization_id, user)?;
-        Ok(Step::Done {
+        let done = Step::Done {
             reply: Vec::new(),
             login: Login::from_user(user),
-        })
+        };
+        Ok((done, !is_listed))
     }
 }

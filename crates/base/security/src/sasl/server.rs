@@ -162,7 +162,7 @@ impl SaslServer {
                     "no users for PLAIN: set {property}={} required user_NAME=\"PASSWORD\";",
                     jaas::PLAIN_MODULE
                 );
-                if context.modules.is_empty() {
+                if context.modules.is_empty() && !server.has_users() {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
                 self.warnings
@@ -202,6 +202,7 @@ impl SaslServer {
         Some(ServerExchange {
             mechanism,
             state: State::Begun(checker.clone()),
+            uses_metadata: matches!(checker, Authenticator::Scram(_)),
         })
     }
 }
@@ -218,6 +219,7 @@ impl fmt::Debug for SaslServer {
 pub struct ServerExchange {
     mechanism: &'static str,
     state: State,
+    uses_metadata: bool,
 }
 
 enum State {
@@ -241,7 +243,11 @@ impl ServerExchange {
                 Ok(self.apply_gssapi_step(server.accept(message)?))
             }
             State::HasTicket(accepted) => Ok(self.apply_gssapi_step(accepted.step(message)?)),
-            State::Begun(Authenticator::Plain(server)) => server.check(message, users),
+            State::Begun(Authenticator::Plain(server)) => {
+                let (step, uses_metadata) = server.check(message, users)?;
+                self.uses_metadata = uses_metadata;
+                Ok(step)
+            }
             State::Begun(Authenticator::Scram(server)) => {
                 let nonce = os_random::nonce()
                     .map_err(|reason| Refusal::invalid_credentials(self.mechanism, reason))?;
@@ -289,6 +295,12 @@ impl ServerExchange {
                 login,
             },
         }
+    }
+
+    /// Returns whether the completed login used a password or a token from the metadata.
+    #[doc(hidden)]
+    pub fn uses_metadata(&self) -> bool {
+        self.uses_metadata
     }
 
     /// Returns the failure that the next step will report, since some clients disconnect first.

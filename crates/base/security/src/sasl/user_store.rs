@@ -1,5 +1,5 @@
-//! The single user store of `ottla serve --secure`: the SCRAM credentials in the metadata, against
-//! which PLAIN checks passwords too. The controller imports the certificate directory's passwords.
+//! The single user store: the SCRAM credentials in the metadata, against which PLAIN checks
+//! passwords too. Under `ottla serve --secure`, the controller imports the generated passwords.
 //!
 //! Invariant: once a generated password is imported, its JAAS entry is ignored. A marker in the
 //! metadata records that, so no restart or outdated file brings back a changed password.
@@ -19,18 +19,24 @@ use super::users::{ScramUser, Users};
 use crate::acl::SUPER_USERS;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
-use crate::{jaas, text_file};
+use crate::{jaas, os_random, text_file};
 
-/// The broker config that enables the store. It names a generated `logins.properties`.
+/// The broker config that enables the store without a file.
+pub const METADATA_USERS_ENABLE: &str = "sasl.metadata.users.enable";
+/// The broker config that enables the store, and names a generated `logins.properties` to import.
 pub const INITIAL_USERS_FILE: &str = "sasl.initial.users.file";
 /// The super user of nodes and co-located services. Its password stays in the file.
 pub const NODE_USER: &str = "ottla-node";
 /// Precedes a user's name in `logins.properties`. The value identifies the latest revocation.
 pub(crate) const REVOKED_PREFIX: &str = "revoked.";
 
-/// The content of a generated `logins.properties`.
+/// The settings of the store, and the content of its generated `logins.properties`, if any.
 #[derive(Debug)]
 pub struct UserStore {
+    pub has_file: bool,
+    /// Whether PLAIN uses the store on every listener, whatever users its JAAS entry lists.
+    pub(super) is_for_all_listeners: bool,
+    /// The key of the fingerprints. Without a file it is random, because none is stored.
     pub(super) node_password: Secret,
     pub passwords: BTreeMap<String, Secret>,
     pub revocations: BTreeMap<String, Secret>,
@@ -44,11 +50,38 @@ impl UserStore {
     /// The mechanism of imported passwords and of markers.
     pub const MECHANISM: Mechanism = Mechanism::ScramSha512;
 
-    /// Returns `None` if [`INITIAL_USERS_FILE`] is not set.
+    pub fn is_enabled(settings: &Settings) -> Result<bool, SettingError> {
+        Ok(settings.boolean(METADATA_USERS_ENABLE, false)?
+            || settings.text(INITIAL_USERS_FILE).is_some())
+    }
+
+    /// Returns `None` if the store is not enabled.
     pub fn load(settings: &Settings) -> Result<Option<UserStore>, SettingError> {
-        let Some(path) = settings.text(INITIAL_USERS_FILE) else {
+        if !UserStore::is_enabled(settings)? {
             return Ok(None);
+        }
+
+        let super_users = settings
+            .raw(SUPER_USERS)
+            .unwrap_or_default()
+            .split(';')
+            .filter_map(|name| name.trim().strip_prefix("User:"));
+        let store = UserStore {
+            has_file: false,
+            is_for_all_listeners: settings.boolean(METADATA_USERS_ENABLE, false)?,
+            node_password: Secret::new(os_random::nonce().map_err(SettingError)?),
+            passwords: BTreeMap::new(),
+            revocations: BTreeMap::new(),
+            administrators: super_users
+                .filter(|name| *name != NODE_USER)
+                .map(str::to_owned)
+                .collect(),
+            verified: Mutex::default(),
         };
+        let Some(path) = settings.text(INITIAL_USERS_FILE) else {
+            return Ok(Some(store));
+        };
+
         let text = text_file::read(Path::new(path))
             .map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
         let invalid = || {
@@ -72,20 +105,12 @@ impl UserStore {
                 Secret::new(id),
             ))
         });
-        let super_users = settings
-            .raw(SUPER_USERS)
-            .unwrap_or_default()
-            .split(';')
-            .filter_map(|name| name.trim().strip_prefix("User:"));
         Ok(Some(UserStore {
+            has_file: true,
             node_password: passwords.remove(NODE_USER).ok_or_else(invalid)?,
             passwords,
             revocations: revocations.collect_map(),
-            administrators: super_users
-                .filter(|name| *name != NODE_USER)
-                .map(str::to_owned)
-                .collect(),
-            verified: Mutex::default(),
+            ..store
         }))
     }
 
@@ -118,7 +143,8 @@ impl UserStore {
             .is_some()
     }
 
-    /// Checks a password against the user's SCRAM credentials. Returns `None` if there are none.
+    /// Returns whether a password matches any of the user's SCRAM credentials, or `None` if there
+    /// are none.
     pub fn verify(&self, users: &dyn Users, user: &str, password: &str) -> Option<bool> {
         let mechanisms = [Mechanism::ScramSha512, Mechanism::ScramSha256].into_iter();
         let mut stored: Vec<_> = mechanisms

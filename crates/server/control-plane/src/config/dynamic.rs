@@ -700,7 +700,8 @@ pub(super) fn is_static(name: &str) -> bool {
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT
-        || name == ottla_security::internal::INITIAL_USERS_FILE
+        || name == super::INITIAL_USERS_FILE
+        || name == super::METADATA_USERS_ENABLE
         || config::broker()
             .get(name)
             .is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)

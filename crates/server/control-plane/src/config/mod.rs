@@ -59,7 +59,7 @@ use ottla_log::metadata::config::{
 };
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
-use ottla_security::internal::INITIAL_USERS_FILE;
+use ottla_security::internal::{INITIAL_USERS_FILE, METADATA_USERS_ENABLE};
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::{config_providers, suggest};
@@ -892,6 +892,7 @@ fn is_known(name: &str) -> bool {
         DEATH_WATCH_ENABLE,
         BOOTSTRAP_TIMEOUT,
         INITIAL_USERS_FILE,
+        METADATA_USERS_ENABLE,
     ]
     .contains(&name)
         || metrics::is_known(name)

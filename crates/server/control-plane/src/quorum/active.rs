@@ -222,6 +222,7 @@ impl ActiveController {
     ) -> Result<(), QuorumError> {
         let SubmittedOperation {
             operation,
+            requester,
             quota,
             deadline_ms,
             awaits_publication,
@@ -232,10 +233,16 @@ impl ActiveController {
         {
             ErrorCode::RequestTimedOut
         } else {
+            let earlier_decisions = self.decisions.len();
             let executed = match quota {
                 Some(mut quota) => self.execute(&operation, &mut *quota, MAX_BATCH_BYTES, log),
                 None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
             };
+            if let Some((_, decision)) = self.decisions.get_mut(earlier_decisions)
+                && let Some(requester) = &requester
+            {
+                decision.set_requester(requester);
+            }
             match executed {
                 // Even a read-only response must wait, because it may reflect uncommitted records.
                 Ok(response) => {

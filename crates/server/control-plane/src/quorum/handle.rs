@@ -49,6 +49,8 @@ const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// An operation queued for the controller.
 pub(super) struct SubmittedOperation {
     pub(super) operation: Operation,
+    /// The principal and address of the client, for the log. `None` for this node's own requests.
+    pub(super) requester: Option<String>,
     /// The quota of the client that sent the request, or `None` if it has no quota.
     pub(super) quota: Option<PartitionChangeQuota>,
     /// The monotonic time (ms) after which the operation is rejected instead of started.
@@ -143,8 +145,13 @@ impl ControllerHandle {
                 | Operation::EndSession(_)
         );
         let awaits_publication = self.link.may_forward() && !is_urgent;
+        let requester = self.link.client.as_ref().map(|client| {
+            let (principal, address) = (client.principal.to_string(), client.client_address.ip());
+            format!("{principal:.300} from {}", address.to_canonical())
+        });
         let submitted = SubmittedOperation {
             operation,
+            requester,
             quota,
             deadline_ms,
             awaits_publication,

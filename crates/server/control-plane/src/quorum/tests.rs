@@ -422,6 +422,7 @@ async fn an_expired_operation_changes_nothing() {
     let (reply, response) = tokio::sync::oneshot::channel();
     let submitted = SubmittedOperation {
         operation: request.into(),
+        requester: None,
         quota: None,
         deadline_ms: Some(0),
         awaits_publication: true,

@@ -12,6 +12,7 @@ use ottla_log::metadata::image::{
 use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::user_store::is_marker;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use ottla_wire::protocol::messages::{
     BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord,
@@ -101,8 +102,16 @@ impl ChangeSummary {
         let mut change_kinds = ChangeSummary::default();
         // The number of new partitions of each topic, and their replication factor.
         let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
+        // The mechanisms that are set for each user, and those that are removed.
+        let mut users: BTreeMap<&str, (Vec<i8>, Vec<i8>)> = BTreeMap::new();
         for record in records {
             match &record.record {
+                MetadataRecord::UserScramCredential(user) => {
+                    users.entry(&user.name).or_default().0.push(user.mechanism)
+                }
+                MetadataRecord::RemoveUserScramCredential(user) => {
+                    users.entry(&user.name).or_default().1.push(user.mechanism)
+                }
                 MetadataRecord::Partition(partition) => {
                     added
                         .entry(partition.topic_id)
@@ -113,6 +122,13 @@ impl ChangeSummary {
                     change_kinds.change_partition(image, change, is_from_leader)
                 }
                 other => change_kinds.take(image, other),
+            }
+        }
+        for (user, (set, removed)) in users.iter().filter(|(user, _)| !is_marker(user)) {
+            if set.is_empty() {
+                change_kinds.change_password(ChangeKind::RemovedPassword, user, removed);
+            } else {
+                change_kinds.change_password(ChangeKind::SetPassword, user, set);
             }
         }
         for record in records {
@@ -274,12 +290,6 @@ impl ChangeSummary {
                     [&acl.principal, &acl.host, &acl.resource_name],
                 );
             }
-            MetadataRecord::UserScramCredential(user) => {
-                self.change_password(ChangeKind::SetPassword, &user.name, user.mechanism)
-            }
-            MetadataRecord::RemoveUserScramCredential(user) => {
-                self.change_password(ChangeKind::RemovedPassword, &user.name, user.mechanism)
-            }
             MetadataRecord::DelegationToken(token) => {
                 let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
                 let change_kind = if is_known {
@@ -303,8 +313,10 @@ impl ChangeSummary {
                     );
                 }
             }
-            // The caller aggregates topic and partition records.
-            MetadataRecord::Topic(_)
+            // The caller aggregates the records of users, topics and partitions.
+            MetadataRecord::UserScramCredential(_)
+            | MetadataRecord::RemoveUserScramCredential(_)
+            | MetadataRecord::Topic(_)
             | MetadataRecord::Partition(_)
             | MetadataRecord::PartitionChange(_) => {}
             // Bookkeeping and legacy records are not logged.
@@ -423,8 +435,9 @@ impl ChangeSummary {
         &mut self,
         change_kind: ChangeKind,
         [permission, operation, type_, pattern]: [i8; 4],
-        [principal, host, name]: [&String; 3],
+        texts: [&String; 3],
     ) {
+        let [principal, host, name] = texts.map(|text| text.escape_debug());
         let (permission, operation) = (
             AclPermissionType::from_code(permission),
             AclOperation::from_code(operation),
@@ -441,13 +454,14 @@ impl ChangeSummary {
         );
     }
 
-    fn change_password(&mut self, change_kind: ChangeKind, user: &str, mechanism: i8) {
+    fn change_password(&mut self, change_kind: ChangeKind, user: &str, mechanisms: &[i8]) {
+        let names: Vec<&str> = mechanisms
+            .iter()
+            .map(|&code| Mechanism::from_code(code).map_or("SCRAM", Mechanism::name))
+            .collect();
         self.add(
             change_kind,
-            format_args!(
-                "{user} for {}",
-                Mechanism::from_code(mechanism).map_or("SCRAM", Mechanism::name)
-            ),
+            format_args!("{} for {}", user.escape_debug(), names.join(" and ")),
         );
     }
 

@@ -174,6 +174,12 @@ async fn serve_requests(
                                      current metadata");
         }
 
+        // A user who removes herself still gets the response.
+        let alters_users = api_key == Some(Api::AlterUserScramCredentials);
+        if alters_users {
+            peer.connection.postponed_close.lock().get_or_insert(false);
+        }
+
         // Reborrow both, so that the `async move` block leaves them to the next iteration.
         let borrowed = &mut *socket;
         let session = session.as_deref_mut();
@@ -200,6 +206,10 @@ async fn serve_requests(
         let Some(throttle_ms) = answered.await else {
             return;
         };
+
+        if alters_users && peer.connection.postponed_close.lock().take() == Some(true) {
+            return;
+        }
 
         if throttle_ms > 0 {
             debug!(%address, throttle_ms, "over a quota: not reading");

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_control_plane::authentication::{AuthOutcome, ListenerSecurity};
+use ottla_log::metadata::image::MetadataImage;
 use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
@@ -251,7 +252,20 @@ impl<'a> Login<'a> {
                 self.security.yield_before_handshake().await;
             }
             let now_ms = node.clock.now_ms();
-            let step = exchange.step(&message, &node.authentication.users(node.image()), now_ms);
+            let image = node.image();
+            let step = exchange.step(
+                &message,
+                &node.authentication.users(Arc::clone(&image)),
+                now_ms,
+            );
+            if let Step::Done { login, .. } = &step
+                && exchange.uses_metadata()
+                && self.renews.is_none()
+            {
+                self.close_on_removal(login, &image)?;
+            }
+            drop(image);
+
             match self.require_same_identity(step) {
                 Step::Challenge(challenge) => self.write(framing.reply(challenge, 0)?).await?,
                 Step::Refused(refusal) => return Err(self.refuse(&framing, refusal)),
@@ -272,6 +286,26 @@ impl<'a> Login<'a> {
                 }
             }
         }
+    }
+
+    /// Makes the removal of the user close this connection. Fails if the user has been removed
+    /// since `checked`, the image against which the login was checked.
+    fn close_on_removal(
+        &self,
+        login: &sasl::Login,
+        checked: &MetadataImage,
+    ) -> Result<(), AuthFailure> {
+        let (node, user) = (self.dispatcher.role.node(), &login.principal.name);
+        let existed = checked.scram.has_user(user);
+        // A token's owner need not be a user in the metadata.
+        if existed || !login.token_authenticated {
+            node.user_connections.add(user, &self.peer.connection);
+        }
+
+        if existed && !node.image().scram.has_user(user) {
+            return Err(AuthFailure::Disconnected);
+        }
+        Ok(())
     }
 
     /// Handles SaslHandshake, and starts the exchange for the requested mechanism.

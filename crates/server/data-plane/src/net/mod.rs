@@ -13,3 +13,4 @@ pub(crate) mod open_connections;
 pub mod request_memory;
 mod sending;
 pub(crate) mod socket;
+pub mod user_connections;

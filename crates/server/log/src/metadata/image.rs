@@ -565,6 +565,14 @@ pub struct ScramImage {
     pub credentials: OrdMap<(i8, String), Arc<ScramCredential>>,
 }
 
+impl ScramImage {
+    /// Returns whether `user` has a credential for any mechanism.
+    #[doc(hidden)]
+    pub fn has_user(&self, user: &str) -> bool {
+        (1..=2).any(|mechanism: i8| self.credentials.contains_key(&(mechanism, user.to_owned())))
+    }
+}
+
 /// A delegation token without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelegationToken {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::ScramImage;
-use ottla_security::internal::INITIAL_USERS_FILE;
+use ottla_security::internal::UserStore;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::internal::user_store;
 use ottla_wire::protocol::codec::TaggedField;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let mut response = describe(&node.image().scram, &request);
-    if node.config().settings().text(INITIAL_USERS_FILE).is_some() {
+    if UserStore::is_enabled(&node.config().settings()) == Ok(true) {
         response.unknown_tagged_fields.push(TaggedField {
             tag: user_store::TAG,
             data: Default::default(),

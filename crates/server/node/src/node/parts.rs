@@ -16,6 +16,7 @@ use ottla_data_plane::access::AccessControl;
 use ottla_data_plane::context::Node;
 use ottla_data_plane::metrics::{ElectionCounters, Metrics};
 use ottla_data_plane::net::request_memory::RequestMemory;
+use ottla_data_plane::net::user_connections::UserConnections;
 use ottla_data_plane::quota::Quotas;
 use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::format::FormatOptions;
@@ -146,7 +147,8 @@ impl NodeParts {
             has_telemetry_subscriptions,
         } = self;
         // Publish to the configs first, because other components read them. Publish to the metadata
-        // cache last, so that a topic is writable by the time clients see it.
+        // cache late, so that a topic is writable by the time clients see it. Only the connections
+        // of removed users are closed after that, when those users can no longer log in.
         let mut all: Vec<Arc<dyn Publisher>> =
             vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
         let authorizer = dynamic_config.static_config().authorizer.clone();
@@ -154,9 +156,11 @@ impl NodeParts {
             .map(|authorizer| Arc::new(AccessControl::new(authorizer, Arc::clone(&clock))));
         all.extend(access_control.clone().map(|control| control as _));
         all.extend(publishers);
+        let user_connections = Arc::new(UserConnections::default());
         all.extend([
             Arc::clone(&elections) as Arc<dyn Publisher>,
             Arc::clone(&metadata) as _,
+            Arc::clone(&user_connections) as _,
         ]);
         let cluster_id = quorum.cluster_id().to_owned();
         let registration = quorum.controller_registration();
@@ -182,6 +186,7 @@ impl NodeParts {
             controller,
             heartbeat_connections: HeartbeatConnections::default(),
             follower_connections: Arc::default(),
+            user_connections,
             metadata,
             access_control,
             quotas,

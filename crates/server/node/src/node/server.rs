@@ -324,7 +324,7 @@ impl Server {
             .node
             .authentication
             .advise(&config, &server.node.image());
-        if let Some(store) = &user_store {
+        if let Some(store) = user_store.as_ref().filter(|store| store.has_file) {
             server.outdated_logins = server
                 .node
                 .authentication

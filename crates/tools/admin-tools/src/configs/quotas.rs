@@ -579,7 +579,7 @@ async fn alter_credentials(
     Ok(Some((details, configs.into())))
 }
 
-/// Repeats `change` for the user's other mechanism, which a single user store would otherwise drop.
+/// Repeats `change` for the user's other mechanism, so that no old password stays valid.
 async fn change_of_other_mechanism(
     user: &str,
     change: &UserScramCredentialAlteration,

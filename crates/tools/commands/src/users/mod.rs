@@ -18,7 +18,8 @@ use ottla_cli::session::Session;
 use ottla_cli::{connect, secret};
 use ottla_client::Admin;
 use ottla_client::admin::{
-    AclBinding, AclBindingFilter, UserScramCredentialAlteration as Alteration,
+    AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ClientQuotaMatch,
+    UserScramCredentialAlteration as Alteration,
 };
 use ottla_security::internal::{PASSWORD_COMMAND, random_password, user_and_password};
 use ottla_wire::common::escape::{escaped, shell_word};
@@ -44,7 +45,7 @@ pub(super) fn command() -> Command {
             "password-file",
             "Read the new password from a file [default: generate one]",
         ),
-        flag("acls", "Remove the user's ACLs too"),
+        flag("acls", "Remove the user's ACLs and quotas too"),
     ]);
     args::with_general_args(
         command
@@ -330,6 +331,26 @@ fn stage_file(session: &mut Session, path: &Path, content: &str) -> anyhow::Resu
     Ok(file)
 }
 
+/// Removes the quotas of `user`, including those for one of the user's client ids.
+async fn remove_quotas(admin: &Admin, user: &str) -> Result<(), ottla_client::ClientError> {
+    let filter = ClientQuotaFilter {
+        components: vec![("user".to_owned(), ClientQuotaMatch::Exact(user.to_owned()))],
+        strict: false,
+    };
+    for (entity, quotas) in admin.describe_client_quotas(&filter).await? {
+        let ops = quotas.into_keys().map(|name| (name, None)).collect();
+        let removal = [ClientQuotaAlteration { entity, ops }];
+        for result in admin
+            .alter_client_quotas(&removal, false)
+            .await
+            .into_values()
+        {
+            result?;
+        }
+    }
+    Ok(())
+}
+
 async fn remove(
     session: &mut Session,
     options: &Options,
@@ -374,9 +395,19 @@ async fn remove(
     for result in admin.delete_acls(&filters).await.into_values() {
         result?;
     }
+    if options.has("acls") {
+        match remove_quotas(admin, user).await {
+            Err(error) if error.is(ottla_client::ErrorCode::ClusterAuthorizationFailed) => session
+                .warn(
+                    "any quotas of the user remain; removing them needs DescribeConfigs and \
+                 AlterConfigs on the cluster",
+                ),
+            result => result?,
+        }
+    }
     if !acls.is_empty() {
         session.warn(
-            "the user's ACLs still apply to open connections and client certificates; to remove \
+            "the user's ACLs still apply to client certificates and other logins; to remove \
              them, repeat this with --acls",
         );
     }
