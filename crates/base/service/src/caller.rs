@@ -135,6 +135,12 @@ impl Caller {
         let _ = self.request.user.set(audit::truncated(name).into());
     }
 
+    /// Returns the name with which the caller has logged in by HTTP Basic authentication.
+    pub fn user(&self) -> Option<String> {
+        self.request.user.get()?;
+        String::from_utf8(self.credentials()?.0).ok()
+    }
+
     pub fn holder(&self) -> ClientKey {
         self.request.user.get().map_or_else(
             || ClientKey::from_address(self.request.address),

@@ -208,7 +208,26 @@ impl ClusterUsers {
         Ok(false)
     }
 
-    async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
+    /// Returns whether the cluster's metadata has a password of the user.
+    pub async fn is_stored(&self, user: &str) -> Result<bool, ClientError> {
+        let (admin, names) = (self.admin().await?, [user.to_owned()]);
+        match admin
+            .describe_user_scram_credentials(&names)
+            .await?
+            .remove(user)
+        {
+            Some(Err(error)) if error.is(ErrorCode::ResourceNotFound) => Ok(false),
+            found => Ok(found.transpose()?.is_some()),
+        }
+    }
+
+    async fn admin(&self) -> Result<&Admin, ClientError> {
+        self.admin
+            .get_or_try_init(|| async { connect(self.client.clone()).await.map(Admin::new) })
+            .await
+    }
+
+    pub async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
         let (wanted_at, mut known) = (Instant::now(), self.acls.lock().await);
         if let Some((acls, _)) = known
             .as_ref()
@@ -218,10 +237,7 @@ impl ClusterUsers {
         }
         let (asked_at, mut acls, mut random) =
             (Instant::now(), self.rules.clone(), Random::from_entropy());
-        let admin = self
-            .admin
-            .get_or_try_init(|| async { connect(self.client.clone()).await.map(Admin::new) })
-            .await?;
+        let admin = self.admin().await?;
         let bindings = match admin.describe_acls(&AclBindingFilter::ANY).await {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
             bindings => bindings?,

@@ -169,6 +169,10 @@ impl Logins {
         self.users.cluster.is_some()
     }
 
+    pub fn cluster_users(&self) -> Option<Arc<ClusterUsers>> {
+        self.users.cluster.clone()
+    }
+
     pub(crate) fn is_open(&self, path: &str) -> bool {
         let is_below = |folder: &str| {
             path.strip_prefix(folder)

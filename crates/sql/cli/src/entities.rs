@@ -461,6 +461,7 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
     for (label, member) in [
         ("ID", "id"),
         ("Query Type", "queryType"),
+        ("Owner", "owner"),
         ("SQL", "statementText"),
         ("Host Query Status", "ksqlHostQueryStatus"),
     ] {

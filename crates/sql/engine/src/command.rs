@@ -1,6 +1,7 @@
 //! A statement as it is stored in the command topic.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,21 @@ pub struct QueryStartParams {
     pub is_exactly_once: bool,
     /// End offsets by topic id, for the topics that the query does not read from the beginning.
     pub ends: Option<BTreeMap<String, Vec<i64>>>,
+    /// Absent if the server had no login, or is of an earlier release. Those ignore the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<QueryOwner>,
+}
+
+/// The user who created or last replaced a persistent query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryOwner {
+    pub user: String,
+    /// Where the statement came from, because an ACL can be limited to a host.
+    pub address: IpAddr,
+    /// False for a user of the server's password file.
+    pub uses_cluster_acls: bool,
+    /// Whether the cluster's metadata had the user. Only then does absence mean removal.
+    pub is_stored_user: bool,
 }
 
 /// The registry's schemas at the time when the statement was accepted.

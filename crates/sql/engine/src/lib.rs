@@ -44,7 +44,7 @@ mod transient;
 mod wording;
 
 pub use self::analysis::scope::MAX_SOURCES;
-pub use self::command::{Command, QueryStartParams};
+pub use self::command::{Command, QueryOwner, QueryStartParams};
 pub use self::engine::{Engine, Select};
 pub use self::explain::Explanation;
 pub use self::insert::{Inserter, NewRecord};

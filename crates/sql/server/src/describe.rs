@@ -20,6 +20,7 @@ use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
 use crate::lag::lag;
 use crate::node::Node;
+use crate::owners::owner_of;
 use crate::permissions::{can_manage_query, can_see_query, can_see_topic};
 use crate::persistent::QueryStatus;
 use crate::session::Session;
@@ -526,6 +527,9 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     let stall = seen
         .stall()
         .map(|stall| (node.kafka.clock.now_ms(), StreamsError::Unavailable(stall)));
+    let denial = seen.denial.iter().map(|reason| {
+        json!({ "timestamp": node.kafka.clock.now_ms(), "errorMessage": reason, "type": "USER" })
+    });
     let tasks = seen.streams.iter().flat_map(|streams| streams.tasks()).map(|task| {
         let offsets = task.inputs.iter().map(|input| {
             let partition = json!({ "topic": input.topic, "partition": task.id.partition });
@@ -548,7 +552,12 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         ),
         (
             "queryErrors",
-            seen.errors.iter().chain(&stall).map(error).collect(),
+            seen.errors
+                .iter()
+                .chain(&stall)
+                .map(error)
+                .chain(denial)
+                .collect(),
         ),
         ("tasksMetadata", tasks.collect()),
         ("consumerGroupId", query.application_id.as_str().into()),
@@ -567,6 +576,10 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         ),
     ] {
         description[name] = value;
+    }
+
+    if let Some(owner) = owner_of(query) {
+        description["owner"] = format!("User:{}", owner.user).into();
     }
     description
 }

@@ -13,6 +13,7 @@
 //! | `node`, `commands`, `ledger` | shared state, the command topic, and its state machine |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //! | `guarantee`, `first_offsets` | whether a new query runs exactly once, and where it begins |
+//! | `permissions`, `owners` | the ACLs of a statement's sender, and of a running query's owner |
 //! | `budgets`, `confinement` | resource limits and secret masking |
 //!
 //! Invariant: only the reader of the command topic changes streams, tables and queries, so all
@@ -48,6 +49,7 @@ mod leftovers;
 mod look_up;
 mod node;
 mod outbox;
+mod owners;
 mod permissions;
 mod persistent;
 mod plans;

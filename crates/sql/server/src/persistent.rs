@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
+use ottla_service::cluster_users::ClusterUsers;
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::internal::{hosted, stall_of};
@@ -26,7 +27,7 @@ use crate::config::Config;
 use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
 use crate::retries::RestartPolicy;
-use crate::{first_offsets, leftovers};
+use crate::{first_offsets, leftovers, owners};
 
 /// Group configs that avoid the three-second delay before a new group's first assignment.
 const GROUP_DEFAULTS: [(&str, &str); 2] = [
@@ -42,6 +43,8 @@ pub(crate) struct QueryEnv {
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
     pub(crate) pool: StreamsPool,
     pub(crate) log: ProcessingLog,
+    /// The cluster's users, if they log in to this server.
+    pub(crate) users: Option<Arc<ClusterUsers>>,
     /// This server's advertised `HOST:PORT`.
     pub(crate) address: Option<String>,
     /// The command topic's id. `None` in headless mode.
@@ -73,6 +76,7 @@ impl QueryEnv {
             registry,
             pool,
             log,
+            users: None,
             address,
             command_topic,
             jobs,
@@ -211,6 +215,8 @@ pub(crate) struct QueryStatus {
     /// The last failures with their times, oldest first.
     pub(crate) errors: VecDeque<(i64, StreamsError)>,
     pub(crate) failures: u64,
+    /// Why the query is paused although no statement has paused it.
+    pub(crate) denial: Option<String>,
     /// The version of the query that was last started.
     started: Option<Arc<PersistentQuery>>,
     /// Counters accumulated before the latest restart.
@@ -228,7 +234,7 @@ impl QueryStatus {
                 .streams
                 .as_ref()
                 .is_some_and(|streams| streams.state() == StreamsState::Running);
-        match (self.is_paused, is_well) {
+        match (self.is_paused || self.denial.is_some(), is_well) {
             (true, _) => "PAUSED",
             (false, true) if self.stall().is_some() => "UNRESPONSIVE",
             (false, true) => "RUNNING",
@@ -469,6 +475,7 @@ async fn supervise(
         .await;
         job.stopped();
         seen.send_modify(|seen| {
+            seen.denial = None;
             (seen.earlier, seen.streams, seen.has_failed) =
                 (seen.counters(), None, outcome.is_err())
         });
@@ -557,6 +564,11 @@ async fn run_query_once(
         .reserve_files(files, query)
         .await
         .map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+    // Check before the first record, or each restart would let some through.
+    let users = query_env.users.as_deref();
+    let mut denial = owners::denial(users, query).await.map_err(|error| {
+        StreamsError::Unavailable(format!("cannot check the owner's permissions: {error}"))
+    })?;
     confinement.set_start_offsets(
         first_offsets::stored_offsets(query)
             .cloned()
@@ -581,12 +593,16 @@ async fn run_query_once(
             } if Arc::ptr_eq(desired_queries, query) => *is_paused,
             _ => break,
         };
-        if is_paused {
+        if let Some(reason) = &denial {
+            warn!("{reason}");
+        }
+        if is_paused || denial.is_some() {
             streams.pause()
         } else {
             streams.resume()
         }
         seen.send_modify(|seen| {
+            seen.denial.clone_from(&denial);
             (seen.streams, seen.started, seen.is_paused) = (
                 Some(Arc::clone(&streams)),
                 Some(Arc::clone(query)),
@@ -599,7 +615,9 @@ async fn run_query_once(
             }
             std::future::pending().await
         };
+        let checking = owners::changed_denial(users, query, denial.clone());
         tokio::select! {
+            changed = checking => denial = changed,
             ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
             () = recovers => {}
             changed = desired_rx.changed() => if changed.is_err() {

@@ -285,7 +285,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let command_topic = loaded
         .as_ref()
         .map(|(_, (commands, _))| commands.topic_id());
-    let query_env = QueryEnv::new(
+    let mut query_env = QueryEnv::new(
         Arc::clone(&config),
         kafka.clone(),
         registry.clone(),
@@ -294,6 +294,11 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         address,
         command_topic,
     );
+    query_env.users = ports
+        .options
+        .logins
+        .as_ref()
+        .and_then(|it| it.cluster_users());
     let mut server = Server {
         urls: Vec::new(),
         persistent: Arc::new(QuerySupervisor::new(query_env)),

@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::api_error::{
-    ApiError, BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, Result, WRONG_ROUTE, blocking,
+    ApiError, BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, NOT_READY, Result, WRONG_ROUTE,
+    blocking,
 };
 use crate::budgets::FilePermits;
 use crate::connectors::warning;
@@ -24,7 +25,7 @@ use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
 use crate::persistent::declared_topics;
 use crate::session::{Arguments, Session, read_body, split_statements};
-use crate::{assertions, describe, first_offsets, inserts, permissions};
+use crate::{assertions, describe, first_offsets, inserts, owners, permissions};
 
 /// How long a statement waits for its query to start consuming.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -378,10 +379,11 @@ fn plan_and_provision(
             Handle::current().block_on(permissions::check_sources(&node.kafka, &query.sources))?;
             Handle::current().block_on(record_start(
                 node,
+                caller,
                 &mut plan,
                 query,
                 known.query(&query.id).map(|old| &**old),
-            ));
+            ))?;
         }
         match plan.perform(&topics) {
             Err(_) if topics.lost_create_race() => return Ok(None),
@@ -394,13 +396,18 @@ fn plan_and_provision(
     }))
 }
 
-/// Stores the query's processing guarantee and starting offsets in its command.
+/// Stores the query's owner, processing guarantee and starting offsets in its command.
 async fn record_start(
     node: &Node,
+    caller: &Caller,
     plan: &mut Plan,
     query: &PersistentQuery,
     replaced: Option<&PersistentQuery>,
-) {
+) -> Result<()> {
+    let owner = owners::identify(node.persistent.query_env.users.as_deref(), caller)
+        .await
+        .map_err(|error| ApiError::new(NOT_READY, error))?;
+
     let decision = node.guarantees.decide(&node.kafka, query, replaced).await;
     if let Some(warning) = decision.warning {
         warn!("{warning}");
@@ -416,7 +423,9 @@ async fn record_start(
     plan.command.start = Some(QueryStartParams {
         is_exactly_once: decision.is_exactly_once,
         ends,
+        owner,
     });
+    Ok(())
 }
 
 async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Value> {
@@ -459,6 +468,9 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
         }
     }
     let mut warnings = plan.warnings.clone();
+    for query in &applied.resumed {
+        warnings.extend(node.persistent.seen(&query.id).denial);
+    }
     if let Some(query) = &applied.started {
         warnings.extend(
             node.persistent

@@ -539,6 +539,7 @@ fn a_query_has_the_stored_guarantee_unless_one_is_set() {
             let start = stored.map(|is_exactly_once| QueryStartParams {
                 is_exactly_once,
                 ends: None,
+                owner: None,
             });
             let text = serde_json::to_string(&Command {
                 start,
