@@ -79,8 +79,10 @@ impl InferredTopic {
             () => count_offsets(&middle) == 0,
         };
         let registry = run.shared.registry.as_ref();
+        // A topic with plain values and no keys must stay readable while the registry is down.
+        let is_plain = samples[0].is_empty() && samples[1].is_without_schemas();
         let [key, value] = [
-            guess(topic, &mut samples[0], registry)?,
+            guess(topic, &mut samples[0], registry.filter(|_| !is_plain))?,
             guess(topic, &mut samples[1], registry)?,
         ];
         let (source, guesses) = source_of(name, topic, key.clone(), value);

@@ -73,6 +73,11 @@ impl Sample {
         self.counts.all == 0
     }
 
+    /// Whether there are records, and none has a schema id.
+    pub fn is_without_schemas(&self) -> bool {
+        !self.is_empty() && self.counts.framed == 0
+    }
+
     /// Whether most records carry a schema id.
     pub(super) fn is_framed(&self) -> bool {
         self.counts.framed * 2 > self.counts.all
