@@ -84,6 +84,16 @@ impl Credentials {
         })
     }
 
+    /// Returns the user as whom the brokers know this client, if its settings tell.
+    #[doc(hidden)]
+    pub fn user(&self) -> Option<&str> {
+        match &self.mechanism {
+            Some(Mechanism::Supported(client)) => client.user(),
+            None if self.tls.is_none() => Some("ANONYMOUS"),
+            _ => None,
+        }
+    }
+
     pub fn tls(&self) -> Option<&ClientTls> {
         self.tls.as_deref()
     }

@@ -408,7 +408,7 @@ async fn an_authorization_error_includes_a_hint() {
         );
         let transcript = call(&line).transcript().await;
         let advice = format!(
-            "with 'kafka-acls --explain --principal User:NAME --topic NAME --bootstrap-server {}'\n",
+            "with 'kafka-acls --explain --principal User:ANONYMOUS --topic t --bootstrap-server {}'\n",
             broker.address
         );
         assert!(transcript.contains(&advice), "{transcript}");

@@ -3,6 +3,11 @@
 //! Many tools convert an error to Kafka's message long before printing it, so this module
 //! recognizes authorization errors by the phrases of Kafka's brokers, clients and tools.
 
+use crate::args::Options;
+use crate::suggestion::flag;
+
+const RESOURCE_KINDS: [&str; 3] = ["topic", "group", "transactional-id"];
+
 const DENIAL_PHRASES: [&str; 5] = [
     "authorization fail",
     "authorization_failed",
@@ -11,10 +16,32 @@ const DENIAL_PHRASES: [&str; 5] = [
     " permission.",
 ];
 
+/// Returns the kind and name of each resource of which the command line names exactly one.
+pub(crate) fn named_resources(options: &Options) -> Vec<(&'static str, String)> {
+    let only = |kind: &'static str| match options.occurrences(&[kind])[..] {
+        // Some tools take a list or a regular expression.
+        [(_, name)] if !name.contains([',', '*', '|', '\\', '[']) => Some((kind, name.to_owned())),
+        _ => None,
+    };
+    RESOURCE_KINDS.into_iter().filter_map(only).collect()
+}
+
+/// Returns the first resource of this kind that the message names.
+fn name_in<'a>(message: &'a str, kind: &str) -> Option<&'a str> {
+    let (_, rest) = message.split_once(&format!("to access {kind}"))?;
+    let rest = rest.strip_prefix("s: [").or(rest.strip_prefix(": "))?;
+    rest.split([',', ']', ';', ' ']).next()
+}
+
 /// Returns advice if the message is an authorization error. `address` is the flag for the cluster;
 /// the administrator needs other credentials than the user.
-pub(crate) fn advice(message: &str, address: &str) -> Option<String> {
-    let message = message
+pub(crate) fn advice(
+    original: &str,
+    address: &str,
+    user: Option<&str>,
+    named: &[(&str, String)],
+) -> Option<String> {
+    let message = original
         .to_lowercase()
         .replace("transactional id", "transactional-id");
     DENIAL_PHRASES
@@ -24,17 +51,19 @@ pub(crate) fn advice(message: &str, address: &str) -> Option<String> {
         message.contains(&format!("{kind} authorization"))
             || message.contains(&format!("to access {kind}"))
     };
-    let resource = match ["topic", "group", "transactional-id"]
-        .into_iter()
-        .find(|kind| is_refused(kind))
-    {
-        Some(kind) => format!("--{kind} NAME"),
-        None if is_refused("cluster") || message.contains("request(") => "--cluster".to_owned(),
-        None => "...".to_owned(),
+    let resource = match RESOURCE_KINDS.into_iter().find(|kind| is_refused(kind)) {
+        Some(kind) => {
+            let typed = named.iter().find(|it| it.0 == kind).map(|it| it.1.as_str());
+            flag(kind, name_in(original, kind).or(typed).unwrap_or("NAME"))
+        }
+        None if is_refused("cluster") || message.contains("request(") => " --cluster".to_owned(),
+        None => " ...".to_owned(),
     };
+
+    let principal = flag("principal", &format!("User:{}", user.unwrap_or("NAME")));
     Some(format!(
-        "an administrator can find the missing permission with 'kafka-acls --explain --principal \
-         User:NAME {resource}{address}'"
+        "an administrator can find the missing permission with 'kafka-acls \
+         --explain{principal}{resource}{address}'"
     ))
 }
 
@@ -44,11 +73,12 @@ mod tests {
     use ottla_wire::protocol::error_code::ErrorCode;
 
     #[test]
-    fn the_advice_names_the_type_of_resource() {
+    fn the_advice_names_the_user_and_the_resource() {
+        let named = [("topic", "typed".to_owned())];
         for (message, end) in [
             (
                 ErrorCode::TopicAuthorizationFailed.message(),
-                "--topic NAME'",
+                "User:ann --topic typed'",
             ),
             (
                 ErrorCode::TransactionalIdAuthorizationFailed.message(),
@@ -58,7 +88,8 @@ mod tests {
                 ErrorCode::ClusterAuthorizationFailed.message(),
                 "--cluster'",
             ),
-            ("Not authorized to access group: topic", "--group NAME'"),
+            ("Not authorized to access group: topic", "--group topic'"),
+            ("Not authorized to access topics: [Hr, b]", "--topic Hr'"),
             (
                 "Request Request(processor=1) needs ALTER permission.",
                 "--cluster'",
@@ -66,10 +97,14 @@ mod tests {
             ("Authorization failed.", "...'"),
         ] {
             assert!(
-                advice(message, "").is_some_and(|advice| advice.ends_with(end)),
+                advice(message, "", Some("ann"), &named)
+                    .is_some_and(|advice| advice.ends_with(end)),
                 "{message}"
             );
         }
-        assert_eq!(advice("cannot read x: Permission denied", ""), None);
+        assert_eq!(
+            advice("cannot read x: Permission denied", "", None, &[]),
+            None
+        );
     }
 }

@@ -87,6 +87,8 @@ pub struct Session {
     pub(crate) typed_flags: TypedFlags,
     /// The connection flags for suggested commands. Resolving a connection sets them.
     pub suggestions: Arc<Mutex<Suggestions>>,
+    /// The resources on the command line, for the advice about a missing permission.
+    named_resources: Vec<(&'static str, String)>,
     /// Whether the advice about a missing permission was already printed.
     has_advised: bool,
 }
@@ -168,6 +170,7 @@ impl Session {
             wording: &[],
             typed_flags: TypedFlags::default(),
             suggestions: Arc::default(),
+            named_resources: Vec::new(),
             has_advised: false,
         }
     }
@@ -271,6 +274,7 @@ impl Session {
 
         // The advice after a denial is `--explain`, which must not recommend itself.
         self.has_advised = !options.occurrences(&["explain"]).is_empty();
+        self.name_resources(options);
         self.typed_flags = TypedFlags::read(options);
         self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
@@ -492,6 +496,11 @@ impl Session {
         self.unambiguous_suggestions().complete(text).0
     }
 
+    /// Records the resources that the options name, for the advice after a denial.
+    pub fn name_resources(&mut self, options: &Options) {
+        self.named_resources = denied::named_resources(options);
+    }
+
     /// Returns no flags in a command with two clusters, where only the author of a message knows
     /// which one it is about.
     fn unambiguous_suggestions(&self) -> Suggestions {
@@ -509,7 +518,8 @@ impl Session {
             message = message.replace(phrase, replacement);
         }
 
-        let advice = denied::advice(&message, &self.unambiguous_suggestions().address)
+        let Suggestions { address, user, .. } = self.unambiguous_suggestions();
+        let advice = denied::advice(&message, &address, user.as_deref(), &self.named_resources)
             .filter(|_| !self.compat && !self.has_advised);
         self.has_advised |= advice.is_some();
 

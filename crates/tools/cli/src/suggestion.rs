@@ -78,6 +78,8 @@ pub struct Suggestions {
     pub cluster: String,
     /// The cluster without the credentials, for a command that somebody else has to run.
     pub address: String,
+    /// The user as whom the command has connected to the cluster, if the client knows it.
+    pub user: Option<String>,
     pub registry: String,
     pub connect: String,
 }
@@ -305,6 +307,7 @@ mod tests {
         Suggestions {
             cluster: " -b c".to_owned(),
             address: String::new(),
+            user: None,
             registry: " -r".to_owned(),
             connect: " -u".to_owned(),
         }

@@ -179,6 +179,16 @@ impl SaslClient {
         self.mechanism
     }
 
+    /// Returns the user of a fixed PLAIN or SCRAM password. A token does not name its owner.
+    #[doc(hidden)]
+    pub fn user(&self) -> Option<&str> {
+        match &self.credentials {
+            Credentials::Plain { user, .. } => Some(user.as_str()),
+            Credentials::Scram(client) if !client.is_token => Some(client.user.as_str()),
+            _ => None,
+        }
+    }
+
     /// Prefetches credentials, since a passphrase prompt could exceed the connection timeout.
     pub(crate) fn prepare(&self, now_ms: i64) -> FetchFuture<'_, ()> {
         Box::pin(async move {

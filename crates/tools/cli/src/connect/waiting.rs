@@ -142,6 +142,8 @@ pub async fn connect_within<C: Client>(
     config: &ClientConfig,
     limit: Option<Duration>,
 ) -> Result<C, C::Error> {
+    session.suggestions.lock().user = config.credentials().user().map(str::to_owned);
+
     let config = &with_timeout(session, config);
     // Cap the timeout so that the deadline cannot overflow.
     let limit = session

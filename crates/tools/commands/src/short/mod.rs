@@ -107,6 +107,7 @@ fn run_short(
     }
 
     let options = translate(short, &typed, has_verb)?;
+    session.name_resources(&options);
     tool::set_up_session(session, &options)?;
     (short.tool.run)(session, &options)
 }

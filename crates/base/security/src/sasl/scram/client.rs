@@ -19,9 +19,9 @@ const MAX_ITERATIONS: i32 = 100_000;
 
 pub(in crate::sasl) struct ScramClient {
     mechanism: Mechanism,
-    user: String,
+    pub(in crate::sasl) user: String,
     password: Secret,
-    is_token: bool,
+    pub(in crate::sasl) is_token: bool,
     /// The cached keys from the last login, reusable because all brokers use the same salt.
     keys: Mutex<Option<Keys>>,
 }
