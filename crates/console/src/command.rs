@@ -315,7 +315,7 @@ fn read_settings(
             if trust.is_empty() && options.has("login") {
                 trust = settings::truststore_properties(&client, "schema.registry.");
             }
-            let url = own.url().to_string();
+            let url = own.urls();
             if let Some(service) = ProfileService::from_properties(&client, "schema-registry")
                 .filter(|it| trust.is_empty() && it.is_at(&url))
             {

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
-use ottla_security::internal::http_client::{HttpClient, Limits};
+use ottla_security::internal::http_client::{HttpClient, Instances, Limits};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
@@ -27,8 +27,7 @@ const REBALANCE_RETRIES: usize = 25;
 
 pub(crate) struct RestClient {
     name: &'static str,
-    service: Service,
-    http: HttpClient,
+    instances: Instances,
     authorization: Option<String>,
     checks_logins: OnceCell<()>,
 }
@@ -67,25 +66,24 @@ impl RestClient {
         });
         RestClient {
             name,
-            service: service.clone(),
-            http: HttpClient::new(service.tls.clone(), LIMITS),
+            instances: Instances::new(HttpClient::new(service.tls.clone(), LIMITS), &service.url),
             authorization,
             checks_logins: OnceCell::new(),
         }
     }
 
     pub(crate) fn url(&self) -> &str {
-        &self.service.url
+        self.instances.url()
     }
 
     /// Fails if the service serves `path` unauthenticated, as every user would get its permissions.
     pub(crate) async fn require_login_at(&self, path: &str) -> Result<()> {
         let probe = || async {
-            let request = Request::get(format!("{}{path}", self.url()))
+            let request = Request::get(path)
                 .body(Bytes::new())
                 .map_err(|error| self.unreachable(&error))?;
             match self
-                .http
+                .instances
                 .send(request)
                 .await
                 .map_err(|error| self.unreachable(&error))?
@@ -112,10 +110,10 @@ impl RestClient {
         self.send(method, path, Some(body)).await
     }
 
-    fn request(&self, method: Method, url: String, accept: &str) -> hyper::http::request::Builder {
+    fn request(&self, method: Method, path: &str, accept: &str) -> hyper::http::request::Builder {
         let request = Request::builder()
             .method(method)
-            .uri(url)
+            .uri(path)
             .header(ACCEPT, accept)
             .header(CONTENT_TYPE, "application/json");
         self.authorization.iter().fold(request, |request, login| {
@@ -131,15 +129,11 @@ impl RestClient {
         );
         loop {
             let request = self
-                .request(
-                    method.clone(),
-                    format!("{}{path}", self.url()),
-                    "application/json",
-                )
+                .request(method.clone(), path, "application/json")
                 .body(body.clone());
             let request = request.map_err(|_| Cause::Invalid.because("the name is too long"))?;
             let response = self
-                .http
+                .instances
                 .send(request)
                 .await
                 .map_err(|error| self.unreachable(&error))?;
@@ -164,11 +158,7 @@ impl RestClient {
 
     fn unreachable(&self, error: &dyn std::fmt::Display) -> Problem {
         Cause::Unreachable
-            .because(format!(
-                "{} at {} does not answer: {error}",
-                self.name,
-                self.url()
-            ))
+            .because(format!("{} does not answer at {error}", self.name))
             .advise("start it, or check its address")
     }
 
@@ -195,10 +185,10 @@ impl RestClient {
         body: &Value,
     ) -> Result<LineStream> {
         let request = self
-            .request(Method::POST, format!("{}{path}", self.url()), accept)
+            .request(Method::POST, path, accept)
             .body(Bytes::from(body.to_string()));
         let response = self
-            .http
+            .instances
             .open(request.map_err(|error| self.unreachable(&error))?)
             .await
             .map_err(|error| self.unreachable(&error))?;

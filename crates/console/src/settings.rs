@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use hyper::Uri;
 use ottla_client::ChangeGuard;
+use ottla_security::internal::http_client::split_urls;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
 use ottla_serdes::internal::Registry;
@@ -40,7 +41,7 @@ pub(crate) struct Credentials {
 /// The REST interface of a service.
 #[derive(Clone)]
 pub(crate) struct Service {
-    /// The base URL, without a trailing slash.
+    /// The base URLs of the instances, without trailing slashes and separated by commas.
     pub(crate) url: String,
     /// The `ssl.truststore.*` properties. Client certificates are credentials, so they are left
     /// out.
@@ -58,13 +59,15 @@ impl Service {
         if url.contains('@') {
             bail!("pass a service's credentials with its user and password flags, not in its URL");
         }
-        origin_of(url)?;
+        for instance in url.split(',') {
+            origin_of(instance.trim())?;
+        }
         let tls = (!trust.is_empty())
             .then(|| ClientTls::new(&trust.clone().into_iter().collect()))
             .transpose()?
             .map(Arc::new);
         Ok(Service {
-            url: url.trim_end_matches('/').to_owned(),
+            url: split_urls(url).join(","),
             trust,
             tls,
             own_login,
@@ -125,13 +128,13 @@ impl Settings {
             .map(|(_, service)| service)
             .chain(&self.connect)
             .chain(&self.sql);
-        for service in services.filter(|_| self.login == Login::Password) {
-            let url: Uri = service.url.parse()?;
+        let instances = services.flat_map(|service| split_urls(&service.url));
+        for instance in instances.filter(|_| self.login == Login::Password) {
+            let url: Uri = instance.parse()?;
             if url.scheme_str() != Some("https") && !is_loopback(url.host().unwrap_or_default()) {
                 bail!(
-                    "the users' passwords would go to {} as plain text; give it an https:// \
-                     address",
-                    service.url
+                    "the users' passwords would go to {instance} as plain text; give it an \
+                     https:// address"
                 );
             }
         }

@@ -271,10 +271,12 @@ fn changing_one_mechanism_never_drops_the_other_silently() {
         [0, 5]
     );
     assert!(alter("--delete-config SCRAM-SHA-256").contains("deletes SCRAM-SHA-512 too"));
+    alter("--add-config 'SCRAM-SHA-512=[password=new]'");
     team.fails(
-        "kafka-configs --alter --user alice --delete-config SCRAM-SHA-256",
+        "kafka-configs --alter --user app --delete-config SCRAM-SHA-256",
         "does not exist",
     );
+    alter("--delete-config SCRAM-SHA-512");
     assert_eq!(team.ok("ottla users"), "admin\nalice\n");
 }
 
@@ -345,4 +347,84 @@ fn the_documented_acls_suffice_for_each_task() {
         "lacks DescribeConfigs",
     );
     team.fails("ottla users add friend --profile oncall", "uthoriz");
+}
+
+#[test]
+fn a_client_file_reaches_every_service_although_its_first_instance_is_dead() {
+    let team = Team::start();
+    let dead = free_address();
+    team.ok(&format!(
+        r#"sed 's|url=|url=https://{dead},|' certs/users/admin/client.properties > two
+        ottla users add bob --file bob -b {broker} --command-config two
+        ottla users add carol --format librdkafka --file carol.conf
+        ottla acls allow bob produce,consume topic shop- group shop- --prefixed"#,
+        broker = team.addresses[0]
+    ));
+
+    team.ok("find . -name profiles.json -delete");
+
+    // Earlier releases read the first line, which has one URL.
+    let lines = format!("ottla.sql.url=https://{dead}\n#! ottla.sql.url=https://{dead},https://");
+    assert!(team.ok("cat bob").contains(&lines));
+
+    let bob = |command: &str| team.ok(&format!("{command} --command-config bob"));
+    team.ok(r#"echo '{"type": "record", "name": "O", "fields": [{"name": "n", "type": "int"}]}' > o.avsc"#);
+    bob(r#"echo '{"n": 7}' | ottla produce shop-avro --create --value-schema o.avsc"#);
+    assert_eq!(bob("ottla schemas list"), "shop-avro-value\n");
+    bob(r#"ottla sql "CREATE STREAM s WITH (KAFKA_TOPIC='shop-avro', VALUE_FORMAT='AVRO')""#);
+    assert!(bob("ottla sql 'SHOW STREAMS'").contains("shop-avro"));
+    assert!(bob("ottla connect plugins").contains("FileStream"));
+
+    bob(r#"echo '{"item": "lamp"}' | ottla produce shop-json --create"#);
+    let query =
+        format!("ottla sql 'SELECT item FROM `shop-json`' --schema-registry https://{dead}");
+    assert!(bob(&query).contains("lamp"));
+
+    assert!(bob("ottla topics describe shop-json").contains("Leader"));
+    team.fails(
+        "echo x | ottla produce payroll --command-config bob",
+        "--principal User:bob --topic payroll",
+    );
+
+    // kcat reads lines of at most 511 bytes, without continuations, and librdkafka's keys only.
+    let file = team.ok("grep -v '^#' carol.conf | cut -d= -f1 | xargs; head -1 kafka-ca.pem");
+    assert_eq!(
+        file,
+        "bootstrap.servers sasl.mechanism sasl.password sasl.username security.protocol \
+         ssl.ca.location ssl.endpoint.identification.algorithm\n-----BEGIN CERTIFICATE-----\n"
+    );
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        team.ok(&format!(
+            "ottla topics --command-config carol.conf -X sasl.mechanism={mechanism}"
+        ));
+    }
+}
+
+#[test]
+fn a_stored_query_pauses_while_its_owner_lacks_access_and_loses_no_record() {
+    let mut team = Team::start();
+    team.ok(r#"
+        ottla topics create pay
+        ottla acls allow alice read topic pay
+        ottla sql --command-config alice.properties "
+            CREATE STREAM pay (n INT) WITH (KAFKA_TOPIC='pay', VALUE_FORMAT='JSON');
+            CREATE STREAM copied WITH (KAFKA_TOPIC='shop-copy') AS SELECT n FROM pay;""#);
+    let queries = |team: &Team| team.ok("ottla sql 'SHOW QUERIES EXTENDED' --output json");
+    let wait_for = |team: &Team, text: &str| wait_until(text, || queries(team).contains(text));
+    let copied = |team: &Team| team.ok("ottla consume shop-copy --from-beginning --exit-at-end");
+    assert!(queries(&team).contains("User:alice"));
+
+    team.ok("ottla acls remove alice read topic pay --yes");
+    wait_for(&team, "lacks Read on the topic pay");
+    team.ok(r#"echo '{"n": 41}' | ottla produce pay"#);
+    team.restart();
+    wait_for(&team, "lacks Read on the topic pay");
+    assert!(queries(&team).contains("PAUSED"));
+    assert_eq!(copied(&team), "");
+
+    team.ok("ottla acls allow alice read topic pay");
+    wait_until("the record is copied", || copied(&team).contains("41"));
+
+    team.ok("ottla users remove alice");
+    wait_for(&team, "User:alice was removed");
 }

@@ -8,7 +8,9 @@ pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
-pub use crate::certificates::files::{escape as escape_property, service_url_property};
+pub use crate::certificates::files::{
+    escape as escape_property, service_lines, service_url_property,
+};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{
@@ -38,6 +40,7 @@ pub mod http_client {
     pub use crate::http::connector::ProxyMode;
     pub use crate::http::credentials::{METADATA_SERVICE, request_credentials, send_without_proxy};
     pub use crate::http::error::{HttpError, HttpErrorKind};
+    pub use crate::http::instances::{Instances, split_urls};
     pub use crate::http::proxy::{Proxy, Socks};
 
     /// Parses the date of a header such as `Retry-After`.

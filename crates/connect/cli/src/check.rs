@@ -93,7 +93,7 @@ pub(crate) async fn run(
                 .collect::<Value>(),
         )?;
     } else if verdicts.is_empty() {
-        session.warn(format_args!("{} has no connectors", client.url));
+        session.warn(format_args!("{} has no connectors", client.url()));
     } else {
         report_table(session, &verdicts).print(session)?;
     }
@@ -110,7 +110,7 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
         return Err(
-            Failure::new(format!("{} did not return a connector list", client.url))
+            Failure::new(format!("{} did not return a connector list", client.url()))
                 .advise("pass the URL of a Kafka Connect worker")
                 .into(),
         );

@@ -15,7 +15,9 @@ use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{DEFAULT_PORT, encode_segment};
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits};
+use ottla_security::internal::http_client::{
+    HttpClient, HttpErrorKind, Instances, Limits, split_urls,
+};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::suggest::closest;
 use serde_json::Value;
@@ -27,9 +29,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(crate) struct Client {
-    http: HttpClient,
-    /// The base URL, without a trailing slash.
-    pub(crate) url: String,
+    workers: Instances,
     is_default: bool,
     authorization: Option<String>,
     max_wait: Duration,
@@ -62,8 +62,7 @@ impl Client {
             .map(String::as_str)
             .or(options.value("url")?)
             .or(session.variable("KAFKA_CONNECT_URL"));
-        let given = given.map(|url| url.trim().trim_end_matches('/').to_owned());
-        let of_profile = match &given {
+        let of_profile = match given {
             // A named worker does not depend on a usable profile.
             Some(url) => profile::service(session, options, "connect")
                 .ok()
@@ -71,7 +70,9 @@ impl Client {
                 .filter(|service| service.is_at(url)),
             None => profile::service(session, options, "connect")?,
         };
-        let given = given.or_else(|| of_profile.as_ref().map(|service| service.url.clone()));
+        let given = given
+            .map(str::to_owned)
+            .or_else(|| Some(of_profile.as_ref()?.url.clone()));
         let mut tls: Properties = of_profile
             .as_ref()
             .map(|service| service.tls())
@@ -88,27 +89,23 @@ impl Client {
             );
         }
         let scheme = if tls.is_empty() { "http" } else { "https" };
-        let url = match &given {
-            Some(url) if url.is_empty() => {
-                return Err(Usage::new("the URL of the worker is empty").into());
-            }
-            Some(url) if url.contains('@') => {
-                return Err(Usage::new(
-                    "pass credentials with --user and --password-file, not in the URL",
-                )
-                .into());
-            }
-            Some(url) if url.contains("://") => url.clone(),
-            Some(address) => format!("{scheme}://{address}"),
-            None => format!("{scheme}://localhost:{DEFAULT_PORT}"),
-        };
-        if !tls.is_empty() && !url.starts_with("https://") {
+        let local = format!("localhost:{DEFAULT_PORT}");
+        let url = profile::service_urls(
+            given.as_deref().unwrap_or(&local),
+            scheme,
+            "worker",
+            "--password-file",
+        )?;
+        if !tls.is_empty() && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
             return Err(
                 Usage::new("--ca and --tls-config need a URL that begins with https://").into(),
             );
         }
 
-        let address = profile::service_flag(session, of_profile.is_some(), "url", &url);
+        let mut address = profile::service_flag(session, of_profile.as_ref(), "url", &url);
+        if of_profile.as_ref().is_some_and(|it| it.profile.is_none()) {
+            address += &ottla_cli::suggestion::repeat(options, &["command-config"]);
+        }
         let credentials = ["user", "password-file", "ca", "tls-config"];
         session.suggestions.lock().connect =
             address + &ottla_cli::suggestion::repeat(options, &credentials);
@@ -141,12 +138,16 @@ impl Client {
         session.set_cluster(Some(&url));
         let max_wait = limit.unwrap_or(REBALANCE_TIMEOUT);
         Ok(Client {
-            http: HttpClient::new(tls, limits),
-            url,
+            workers: Instances::new(HttpClient::new(tls, limits), &url),
             is_default: given.is_none(),
             authorization,
             max_wait,
         })
+    }
+
+    /// Returns the base URL of the worker that responded last.
+    pub(crate) fn url(&self) -> &str {
+        self.workers.url()
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
@@ -191,7 +192,7 @@ impl Client {
         let near = closest(name, json_array(&names).iter().map(json_str))
             .map(|near| format!("did you mean '{near}'?"));
         let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
-        Err(Failure::new(format!("{} has no connector '{name}'", self.url)).advise(advice))
+        Err(Failure::new(format!("{} has no connector '{name}'", self.url())).advise(advice))
     }
 
     /// Sends a request and returns the response body. Fails on an error status.
@@ -209,10 +210,10 @@ impl Client {
         match (status, body["message"].as_str()) {
             _ if status.is_success() => Ok(body),
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => {
-                Err(Failure::new(format!("{} refuses the login", self.url)))
+                Err(Failure::new(format!("{} refuses the login", self.url())))
             }
             (StatusCode::UNAUTHORIZED, _) => {
-                Err(Failure::new(format!("{} needs a login", self.url))
+                Err(Failure::new(format!("{} needs a login", self.url()))
                     .advise("give --user USER and --password-file FILE"))
             }
             (_, Some(message)) => Err(Failure::new(message.lines().collect::<Vec<_>>().join(" "))),
@@ -223,7 +224,7 @@ impl Client {
     fn not_connect_error(&self, status: StatusCode) -> Failure {
         Failure::new(format!(
             "{} returned HTTP {status}, which is not a Kafka Connect response",
-            self.url
+            self.url()
         ))
         .advise("check --url")
     }
@@ -237,9 +238,7 @@ impl Client {
     ) -> Result<(StatusCode, Value), Failure> {
         let began = Instant::now();
         loop {
-            let mut request = Request::builder()
-                .method(&method)
-                .uri(format!("{}{path}", self.url));
+            let mut request = Request::builder().method(&method).uri(path);
             request = request
                 .header(ACCEPT, "application/json")
                 .header(CONTENT_TYPE, "application/json");
@@ -251,9 +250,9 @@ impl Client {
                     .unwrap_or_default(),
             );
             let request =
-                request.map_err(|_| Failure::new(format!("{} is not a URL", self.url)))?;
-            let response = self.http.send(request).await.map_err(|error| {
-                let failure = Failure::new(format!("{}: {error}", self.url));
+                request.map_err(|_| Failure::new(format!("{path} is not a valid path")))?;
+            let response = self.workers.send(request).await.map_err(|error| {
+                let failure = Failure::new(error.message);
                 match error.kind {
                     HttpErrorKind::Unreachable if self.is_default => {
                         failure.advise("name a worker with --url, or run 'ottla connect'")
@@ -306,7 +305,7 @@ impl Client {
         }
         let message = format!(
             "{} uses the cluster {own}, but these brokers belong to {}",
-            self.url,
+            self.url(),
             id.unwrap_or("another")
         );
         Err(Failure::new(message).advise("pass the worker's brokers with --bootstrap-server"))

@@ -78,7 +78,7 @@ pub(crate) async fn run(
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }
     if entries.is_empty() && !client.supports_ledgers(name).await? {
-        return Err(Failure::new(format!("{} keeps no ledger", client.url))
+        return Err(Failure::new(format!("{} keeps no ledger", client.url()))
             .advise("ledgers require an ottla worker, 0.2.0 or later")
             .into());
     }

@@ -25,7 +25,7 @@ pub(crate) async fn run(
     {
         let advice = "name a worker of ottla that has java.kafka.libs or java.url";
         return Err(
-            Failure::new(format!("{} cannot move connectors", client.url))
+            Failure::new(format!("{} cannot move connectors", client.url()))
                 .advise(advice)
                 .into(),
         );

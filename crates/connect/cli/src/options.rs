@@ -19,12 +19,7 @@ const ACTIONS: [Action; 16] = [
         name: "status",
         about: "Show the state of connectors and tasks",
         operands: "[CONNECTOR...]",
-        flags: &[
-            "bootstrap-server",
-            "command-config",
-            args::CLIENT_PROPERTY,
-            "connect-to",
-        ],
+        flags: &["bootstrap-server", "connect-to"],
     },
     Action {
         name: "show",
@@ -108,13 +103,7 @@ const ACTIONS: [Action; 16] = [
         name: "dead-letters",
         about: "Show a sink's dead letters",
         operands: "CONNECTOR",
-        flags: &[
-            "bootstrap-server",
-            "command-config",
-            args::CLIENT_PROPERTY,
-            "connect-to",
-            "all",
-        ],
+        flags: &["bootstrap-server", "connect-to", "all"],
     },
     Action {
         name: "resend",
@@ -122,8 +111,6 @@ const ACTIONS: [Action; 16] = [
         operands: "CONNECTOR",
         flags: &[
             "bootstrap-server",
-            "command-config",
-            args::CLIENT_PROPERTY,
             "connect-to",
             "dry-run",
             "to-topic",
@@ -132,7 +119,9 @@ const ACTIONS: [Action; 16] = [
     },
 ];
 
-const CLIENT_FLAGS: [&str; 10] = [
+const CLIENT_FLAGS: [&str; 12] = [
+    "command-config",
+    args::CLIENT_PROPERTY,
     "url",
     "user",
     "password-file",
@@ -239,8 +228,9 @@ pub fn command() -> Command {
     .args([
         value(
             "url",
-            "URL",
-            "Worker URL. Defaults to KAFKA_CONNECT_URL, the profile's, or http://localhost:8083",
+            "URL,...",
+            "Worker URL. Defaults to KAFKA_CONNECT_URL, the client file's or profile's, or \
+             http://localhost:8083",
         )
         .value_hint(ValueHint::Url),
         value("user", "USER", "REST API username"),

@@ -21,7 +21,7 @@ pub(crate) async fn run(
         }
         Some(class) => {
             let unknown = || {
-                Failure::new(format!("{} has no plugin '{class}'", client.url))
+                Failure::new(format!("{} has no plugin '{class}'", client.url()))
                     .advise("'ottla connect plugins' lists them")
             };
             client

@@ -60,7 +60,10 @@ async fn require_snapshot_support(
 ) -> anyhow::Result<()> {
     client.connector_summary(name).await?;
     if !client.supports_ledgers(name).await? {
-        let failure = Failure::new(format!("{} does not support snapshot requests", client.url));
+        let failure = Failure::new(format!(
+            "{} does not support snapshot requests",
+            client.url()
+        ));
         return Err(failure
             .advise(format!("send the connector a signal {signal}"))
             .into());

@@ -189,7 +189,7 @@ pub(crate) async fn run(
     } else if connectors.is_empty() {
         session.warn(format_args!(
             "{} has no connectors; 'ottla connect create FILE' adds one",
-            client.url
+            client.url()
         ));
     } else {
         overview_table(session, &connectors, &lags).print(session)?;

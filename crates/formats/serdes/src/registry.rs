@@ -104,6 +104,11 @@ impl Registry {
         self.0.transport.url()
     }
 
+    /// Returns the URLs of all instances, without credentials and separated by commas.
+    pub fn urls(&self) -> String {
+        self.0.transport.instances.list()
+    }
+
     pub(crate) fn warnings(&self) -> &[String] {
         &self.0.transport.config.warnings
     }

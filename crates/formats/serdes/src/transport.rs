@@ -3,12 +3,10 @@
 //! Invariant: a DELETE that may have reached the server is never retried, because deleting `latest`
 //! twice would remove two versions.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, LOCATION, USER_AGENT};
 use hyper::{Method, Request, Response};
-use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind};
+use ottla_security::internal::http_client::{HttpClient, HttpError, Instances};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::Backoff;
 use ottla_wire::internal::retries::{RetryKind, report_retry};
@@ -23,22 +21,21 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 #[derive(Debug)]
 pub(crate) struct Transport {
     pub(crate) config: RegistryConfig,
-    http: HttpClient,
-    /// The index of the instance that responded last.
-    current: AtomicUsize,
+    pub(crate) instances: Instances,
 }
 
 impl Transport {
     pub(crate) fn new(config: RegistryConfig) -> Transport {
+        let http = HttpClient::with_proxy(config.proxy.clone(), config.tls.clone(), config.limits);
+        let urls: Vec<String> = config.instances.iter().map(|it| it.0.to_string()).collect();
         Transport {
-            http: HttpClient::with_proxy(config.proxy.clone(), config.tls.clone(), config.limits),
+            instances: Instances::new(http, &urls.join(",")),
             config,
-            current: AtomicUsize::new(0),
         }
     }
 
     pub(crate) fn url(&self) -> &RegistryUrl {
-        &self.config.instances[self.current.load(Ordering::Relaxed)].0
+        &self.config.instances[self.instances.current()].0
     }
 
     #[inline(never)]
@@ -78,32 +75,31 @@ impl Transport {
         } = &self.config;
         let (pauses, mut retries) = (Backoff::new(*first_wait, *longest_wait), 0);
         let began = tokio::time::Instant::now();
+        let mut requests = Vec::new();
+        for (url, login) in instances {
+            requests.push(build_request(method, url, path, login, body.clone())?);
+        }
+
+        // Registering a schema or setting a config again has no further effect.
+        let is_repeatable = method != Method::DELETE;
         loop {
-            let first = self.current.load(Ordering::Relaxed);
+            let outcomes = self
+                .instances
+                .try_each(HttpClient::send, &requests, is_repeatable);
             let mut failures = Vec::new();
-            for index in (first..instances.len()).chain(0..first) {
+            for (index, outcome) in outcomes.await {
                 let (url, login) = &instances[index];
-                let (error, may_have_arrived) = match self
-                    .http
-                    .send(build_request(method, url, path, login, body.clone())?)
-                    .await
-                {
+                let (error, may_have_arrived) = match outcome {
                     Ok(response) => match parse_response(&response, url, login) {
                         Err(error) if error.is_retriable() => (error, response.status() != 429),
-                        answer => {
-                            self.current.store(index, Ordering::Relaxed);
-                            return answer;
-                        }
+                        answer => return answer,
                     },
                     Err(error) => (
                         unreachable_error(&error, url),
-                        !matches!(
-                            error.kind,
-                            HttpErrorKind::Unreachable | HttpErrorKind::Proxy | HttpErrorKind::Tls
-                        ),
+                        error.kind.may_have_arrived(),
                     ),
                 };
-                if may_have_arrived && method == Method::DELETE {
+                if may_have_arrived && !is_repeatable {
                     return Err(error.about("the deletion may have happened"));
                 }
                 failures.push(error);

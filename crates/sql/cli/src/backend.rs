@@ -35,13 +35,17 @@ impl Backend {
         url: Option<&str>,
         names_brokers: bool,
     ) -> anyhow::Result<Backend> {
-        // The profile's server counts as auto-detected, like the local one.
-        let of_profile = ottla_cli::profile::service(session, options, "sql")
+        // The server of a profile or client file counts as auto-detected, like the local one.
+        let service = ottla_cli::profile::service(session, options, "sql")
             .ok()
-            .flatten()
-            .map(|service| service.url);
-        let is_given =
-            |flag: &str| options.has(flag) && (flag != "profile" || of_profile.is_none());
+            .flatten();
+        let is_of_file = service.as_ref().is_some_and(|it| it.profile.is_none());
+        let of_profile = service.map(|service| service.url);
+        let is_given = |flag: &str| match flag {
+            "profile" if of_profile.is_some() => false,
+            "command-config" if is_of_file => false,
+            _ => options.has(flag),
+        };
         let [remote, direct] =
             [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
         let wants_server = url.is_some() || remote.is_some();
@@ -55,7 +59,7 @@ impl Backend {
         let url = url
             .or(session
                 .variable("KSQL_URL")
-                .filter(|url| !url.is_empty() && !options.has("profile")))
+                .filter(|url| !url.is_empty() && !options.has("profile") && !is_of_file))
             .map(str::to_owned);
         if direct.is_none()
             && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers)

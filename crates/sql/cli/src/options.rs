@@ -92,7 +92,7 @@ pub fn command() -> Command {
         ])
         .next_help_heading("Connection")
         .args([
-            value("url", "URL", "SQL server URL [default: KSQL_URL, or the profile's]").value_hint(ValueHint::Url),
+            value("url", "URL,...", "SQL server URL [default: KSQL_URL, or the profile's]").value_hint(ValueHint::Url),
             value("user", "USER", "SQL server username").short('u'),
             file("password-file", "Read the password from a file [default: KSQL_PASSWORD]"),
             file("ca", "CA certificate (PEM) for the server [default: system trust store]"),

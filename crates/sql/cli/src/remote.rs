@@ -15,7 +15,9 @@ use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
-use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind, Limits};
+use ottla_security::internal::http_client::{
+    HttpClient, HttpError, HttpErrorKind, Instances, Limits, split_urls,
+};
 use ottla_security::tls::ClientTls;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::{NoTypes, SqlError, parse_schema};
@@ -36,14 +38,11 @@ const MAX_LINE_BYTES: usize = 256 << 20;
 const ROW_LINGER: Duration = Duration::from_millis(30);
 
 pub(crate) struct RemoteBackend {
-    http: HttpClient,
-    /// The server's base URL, without a trailing slash.
-    pub(crate) url: String,
+    servers: Instances,
     authorization: Option<String>,
     /// Whether this is the profile's server, to which the profile's guards apply.
     is_of_profile: bool,
-    /// The sequence number of the session's last command, which another server behind the same URL
-    /// must wait for.
+    /// The sequence number of the session's last command, which another server must wait for.
     sequence: Option<i64>,
     /// The command-line options. Set only if the server was auto-detected on the default port.
     pub(crate) found_with: Option<Box<Options>>,
@@ -75,20 +74,9 @@ impl RemoteBackend {
                     .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())),
             );
         }
-        let url = match url.trim().trim_end_matches('/') {
-            url if url.contains('@') => {
-                return Err(Usage::new(
-                    "pass credentials with --user and a password, not in the URL",
-                )
-                .into());
-            }
-            url if url.contains("://") => url.to_owned(),
-            address => format!(
-                "{}://{address}",
-                if tls.is_empty() { "http" } else { "https" }
-            ),
-        };
-        if options.has("ca") && !url.starts_with("https://") {
+        let scheme = if tls.is_empty() { "http" } else { "https" };
+        let url = profile::service_urls(url, scheme, "server", "a password")?;
+        if options.has("ca") && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
             return Err(Usage::new("--ca needs a URL that begins with https://").into());
         }
         let variable = |name| {
@@ -129,8 +117,7 @@ impl RemoteBackend {
             response_bytes: MAX_LINE_BYTES,
         };
         Ok(RemoteBackend {
-            http: HttpClient::new(tls, limits),
-            url,
+            servers: Instances::new(HttpClient::new(tls, limits), &url),
             authorization,
             is_of_profile: of_profile.is_some(),
             sequence: None,
@@ -144,9 +131,7 @@ impl RemoteBackend {
         } else {
             Method::GET
         };
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", self.url));
+        let mut request = Request::builder().method(method).uri(path);
         request = request
             .header(ACCEPT, MEDIA_TYPE)
             .header(CONTENT_TYPE, MEDIA_TYPE);
@@ -158,7 +143,7 @@ impl RemoteBackend {
                 body.map(|body| Bytes::from(body.to_string()))
                     .unwrap_or_default(),
             )
-            .map_err(|_| Failure::new(format!("{} is not a URL", self.url)))
+            .map_err(|_| Failure::new(format!("{path} is not a valid path")))
     }
 
     fn body(&self, statement: &str, properties: &Properties) -> Option<Value> {
@@ -167,8 +152,8 @@ impl RemoteBackend {
         )
     }
 
-    fn unreachable(&self, error: &HttpError) -> Failure {
-        let failure = Failure::new(format!("{}: {error}", self.url));
+    fn unreachable(error: &HttpError) -> Failure {
+        let failure = Failure::new(error.to_string());
         match error.kind {
             HttpErrorKind::Unreachable => {
                 failure.advise("check the URL, or start a server with 'ottla serve --with sql'")
@@ -186,7 +171,7 @@ impl RemoteBackend {
             serde_json::from_slice::<Value>(body)
                 .is_ok_and(|info| info["KsqlServerInfo"].is_object() || info["@type"].is_string())
         };
-        self.http
+        self.servers
             .send(request)
             .await
             .is_ok_and(|response| is_ours(response.body()))
@@ -199,16 +184,16 @@ impl RemoteBackend {
         statement: &str,
     ) -> anyhow::Result<Value> {
         let changes = body.is_some();
-        let response =
-            self.http
-                .send(self.request(path, body)?)
-                .await
-                .map_err(|error| match error.kind {
-                    HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => self
-                        .unreachable(&error)
-                        .advise("the statement may still take effect"),
-                    _ => self.unreachable(&error),
-                })?;
+        let response = self
+            .servers
+            .send(self.request(path, body)?)
+            .await
+            .map_err(|error| match error.kind {
+                HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => {
+                    Self::unreachable(&error).advise("the statement may still take effect")
+                }
+                _ => Self::unreachable(&error),
+            })?;
         match serde_json::from_slice(response.body()) {
             Ok(answer) if response.status().is_success() => Ok(answer),
             _ => Err(self.response_error(response.status(), response.body(), statement)),
@@ -219,11 +204,13 @@ impl RemoteBackend {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         match (status, body["message"].as_str()) {
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => {
-                Failure::new(format!("{} refuses the login", self.url)).into()
+                Failure::new(format!("{} refuses the login", self.servers.url())).into()
             }
-            (StatusCode::UNAUTHORIZED, _) => Failure::new(format!("{} needs a login", self.url))
-                .advise("give --user and a password")
-                .into(),
+            (StatusCode::UNAUTHORIZED, _) => {
+                Failure::new(format!("{} needs a login", self.servers.url()))
+                    .advise("give --user and a password")
+                    .into()
+            }
             (_, Some(message)) => {
                 let number = |name: &str| {
                     body["place"][name]
@@ -241,7 +228,7 @@ impl RemoteBackend {
             }
             (_, None) => Failure::new(format!(
                 "{} returned HTTP {status} and does not appear to be a SQL server",
-                self.url
+                self.servers.url()
             ))
             .advise("check the URL")
             .into(),
@@ -253,7 +240,7 @@ impl RemoteBackend {
         let info = &self.send_request("/info", None, "").await?["KsqlServerInfo"];
         Ok(format!(
             "Statements go to the server {}, of the service {}.",
-            self.url,
+            self.servers.url(),
             text(&info["ksqlServiceId"])
         ))
     }
@@ -376,10 +363,10 @@ impl RemoteBackend {
         }
         let request = self.request("/query", self.body(statement, properties))?;
         let response = self
-            .http
+            .servers
             .open(request)
             .await
-            .map_err(|error| self.unreachable(&error))?;
+            .map_err(|error| Self::unreachable(&error))?;
         let (status, mut body) = (response.status(), response.into_body());
         if !status.is_success() {
             let body = Limited::new(body, MAX_LINE_BYTES)
@@ -410,7 +397,7 @@ impl RemoteBackend {
             let lost = |_| {
                 Failure::new(format!(
                     "{} has closed the connection in the middle of the result",
-                    self.url
+                    self.servers.url()
                 ))
             };
             let frame = frame.transpose().map_err(lost)?;
@@ -423,7 +410,7 @@ impl RemoteBackend {
                 if line.len() > MAX_LINE_BYTES {
                     return Err(anyhow!(
                         "{} sent a row larger than {} MiB",
-                        self.url,
+                        self.servers.url(),
                         MAX_LINE_BYTES >> 20
                     ));
                 }
@@ -457,7 +444,7 @@ impl RemoteBackend {
             return print_entry(
                 screen,
                 &parse_entry(line)
-                    .ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?,
+                    .ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.servers.url()))?,
             );
         };
         // An error that occurs after the HTTP status was sent arrives as the last line.

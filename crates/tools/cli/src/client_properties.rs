@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_security::internal::http_client::split_urls;
 use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::sync::Mutex;
 
@@ -44,13 +45,16 @@ pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
         source,
     })?;
     // `--secure` writes the URLs of services as `#! KEY=URL`, which other programs skip.
-    for (key, url) in String::from_utf8_lossy(&bytes)
+    for (key, urls) in String::from_utf8_lossy(&bytes)
         .lines()
         .filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('='))
     {
-        file.properties
-            .entry(format!("ottla.{key}"))
-            .or_insert_with(|| url.to_owned());
+        // A list extends the one URL that is there for earlier releases.
+        let known = file.properties.entry(format!("ottla.{key}"));
+        let known = known.or_insert_with(|| urls.to_owned());
+        if split_urls(urls).contains(&known.as_str()) {
+            *known = urls.to_owned();
+        }
     }
     Ok(file)
 }

@@ -2,7 +2,8 @@
 //!
 //! The URL comes from the first of these: `--schema-registry`, the properties on the command line
 //! and in its files, `--profile`, `KAFKA_PROFILE` or `KAFKA_SCHEMA_REGISTRY_URL` (which must
-//! agree), the profile in use.
+//! agree), the profile in use. For `ottla` commands, a client file's `ottla.schema.registry.url`
+//! comes after the variable and before the profiles.
 //!
 //! Invariant: a profile's credentials and certificates go only to the profile's own registry, and
 //! credentials configured together with a URL go only to that URL.
@@ -68,7 +69,7 @@ pub fn find(
 ) -> anyhow::Result<Option<Registry>> {
     let mut layers = client_properties(options)?;
     layers.extend([own.clone(), flag_properties(options)?]);
-    let (given, is_withheld) = merge(layers);
+    let (mut given, is_withheld) = merge(layers);
     let named_brokers = options
         .value_if_defined("bootstrap-server")?
         .or(options.value_if_defined("broker-list")?);
@@ -83,10 +84,20 @@ pub fn find(
             .filter(|value| !value.trim().is_empty() && !session.compat())
     };
     let choice = ProfileSelection::read(session, session.requested_profile())?;
-    let profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    let service = profile
+    let mut profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
+    let of_profile = profile
         .as_ref()
-        .and_then(|profile| ProfileService::from_properties(profile.properties, "schema-registry"));
+        .and_then(|profile| ProfileService::of_profile(profile, "schema-registry"));
+
+    // Kafka's tools skip these URLs, so they must not change what a `kafka-*` tool prints or sends.
+    let of_file = ProfileService::from_properties(&given, "schema-registry")
+        .filter(|_| !session.compat() && !session.program().starts_with("kafka-"));
+    let is_named = given.contains_key(URL) || variable(URL_ENV_VAR).is_some();
+    if !is_named && let Some(service) = &of_file {
+        given.insert(URL.to_owned(), service.url.clone());
+        profile = None;
+    }
+
     let Some((mut properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())?
     else {
         return match FLAGS
@@ -97,9 +108,15 @@ pub fn find(
             None => Ok(None),
         };
     };
-    let service =
-        service.filter(|service| properties.get(URL).is_some_and(|url| service.is_at(url)));
+    let service = of_file
+        .into_iter()
+        .chain(of_profile)
+        .find(|service| properties.get(URL).is_some_and(|url| service.is_at(url)));
     if let Some(service) = &service {
+        // The profile's file may have gained instances since the profile was created.
+        if !is_named {
+            properties.insert(URL.to_owned(), service.url.clone());
+        }
         inherit_security(&mut properties, service)?;
     }
     let withheld = || {
@@ -115,12 +132,7 @@ pub fn find(
     }
     let registry = Registry::new(config, Some(choice.registry_guard(&urls(&properties))));
 
-    let address = service_flag(
-        session,
-        service.is_some(),
-        FLAGS[0],
-        &registry.url().to_string(),
-    );
+    let address = service_flag(session, service.as_ref(), FLAGS[0], &registry.urls());
     session.suggestions.lock().registry =
         address + &repeat(options, &["command-config"]) + &repeat(options, &FLAGS[1..]);
     Ok(Some(registry))

@@ -330,16 +330,17 @@ fn add_services(options: &Options, properties: &mut BTreeMap<String, String>) ->
         let Some(url) = options.value(&format!("{service}-url"))? else {
             continue;
         };
-        if !(url.starts_with("http://") || url.starts_with("https://")) || url.contains(['@', ','])
-        {
+        let is_url = |url: &str| url.starts_with("http://") || url.starts_with("https://");
+        if url.contains('@') || !url.split(',').map(str::trim).all(is_url) {
             return Err(Usage(format!(
-                "--{service}-url takes one URL without credentials, such as https://HOST:PORT"
+                "--{service}-url takes URLs without credentials, such as \
+                 https://HOST:PORT,https://OTHER:PORT"
             )));
         }
         properties.insert(service_url_property(service), url.to_owned());
         let registry = options
             .value("schema-registry")?
-            .filter(|url| !url.contains(['@', ',']));
+            .filter(|url| !url.contains('@'));
         properties
             .extend(registry.map(|url| (service_url_property("schema-registry"), url.to_owned())));
     }

@@ -143,19 +143,30 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Writes the URLs of the co-located services to each user's `client.properties`.
+    /// Writes the URLs of a node's services to each user's `client.properties`, beside those of the
+    /// other nodes that use the directory.
     #[doc(hidden)]
     pub fn set_services(
         &self,
+        node_id: &str,
         services: BTreeMap<String, String>,
     ) -> Result<(), CertificatesError> {
         let _lock = lock(&self.path)?;
         // Read the state again, because `ottla certificates` may have run in the meantime.
-        let Some(mut state) = read_state(&self.path)?.filter(|state| state.services != services)
-        else {
+        let Some(mut state) = read_state(&self.path)? else {
             return Ok(());
         };
-        state.services = services;
+
+        let (mut instances, suffix) = (state.instances.clone(), format!(" {node_id}"));
+        instances.retain(|key, _| !key.ends_with(&suffix));
+        for (name, url) in &services {
+            instances.insert(format!("{name}{suffix}"), url.clone());
+        }
+        if state.services == services && state.instances == instances {
+            return Ok(());
+        }
+
+        (state.services, state.instances) = (services, instances);
         write_folder(&self.path, vec![(STATE_FILE, state.to_json())])?;
         state.passwords.iter().try_for_each(|(user, password)| {
             write_folder(
@@ -446,4 +457,23 @@ fn io_error(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesEr
 
 fn hash(bytes: &[u8]) -> String {
     STANDARD.encode(digest(&SHA256, bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_files_list_the_services_of_all_nodes() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = Directory::update(&folder.path().join("c"), &Request::default()).unwrap();
+        for (node, url) in [("1", "https://old"), ("2", "https://b"), ("1", "https://a")] {
+            let services = [("sql".to_owned(), url.to_owned())].into();
+            directory.set_services(node, services).unwrap();
+        }
+
+        let path = directory.user_folder(ADMIN).join("client.properties");
+        let lines = "#! ottla.sql.url=https://a\n#! ottla.sql.url=https://a,https://b\n";
+        assert!(fs::read_to_string(path).unwrap().ends_with(lines));
+    }
 }

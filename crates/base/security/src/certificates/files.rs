@@ -1,5 +1,6 @@
 //! Generates the Kafka-compatible configuration files for nodes and clients.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::authority::Issued;
@@ -121,6 +122,16 @@ pub fn service_url_property(service: &str) -> String {
     format!("ottla.{}.url", service.replace('-', "."))
 }
 
+/// Returns a client file's lines for the URLs of a service. Earlier releases take only one URL,
+/// from the first line, which begins with `prefix`. A comment lists all.
+pub fn service_lines(prefix: &str, key: &str, urls: &[&str]) -> String {
+    match urls {
+        [] => String::new(),
+        [only] => format!("{prefix}{key}={only}\n"),
+        [first, ..] => format!("{prefix}{key}={first}\n#! {key}={}\n", urls.join(",")),
+    }
+}
+
 fn indent_pem(pem: &str) -> String {
     pem.trim().replace('\n', " \\\n  ")
 }
@@ -135,12 +146,21 @@ fn truststore(state: &State) -> String {
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
     let (password, truststore) = (password.expose(), truststore(state));
+
+    let mut instances: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (key, url) in state.services.iter().chain(&state.instances) {
+        let name = key.split(' ').next().unwrap_or_default();
+        let urls = instances.entry(name).or_default();
+        if !urls.contains(&url.as_str()) {
+            urls.push(url);
+        }
+    }
+
     // These are comments, because programs built with earlier releases of Streams reject unknown
     // keys.
-    let services: String = state
-        .services
+    let services: String = instances
         .iter()
-        .map(|(name, url)| format!("#! {}={url}\n", service_url_property(name)))
+        .map(|(name, urls)| service_lines("#! ", &service_url_property(name), urls))
         .collect();
     format!(
         "{OVERWRITE_NOTICE}

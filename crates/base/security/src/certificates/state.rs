@@ -31,6 +31,8 @@ pub(super) struct State {
     pub(super) revocations: BTreeMap<String, String>,
     /// The URLs of the co-located services at the last start, by their names.
     pub(super) services: BTreeMap<String, String>,
+    /// The same for the last start of each node, by the service's name, a space and the node's id.
+    pub(super) instances: BTreeMap<String, String>,
     /// The hash of the generated `server.properties`, used to detect user edits.
     pub(super) properties_hash: Option<String>,
     pub(super) ledger: IssuedCertificates,
@@ -50,6 +52,7 @@ impl State {
             passwords: BTreeMap::new(),
             revocations: BTreeMap::new(),
             services: BTreeMap::new(),
+            instances: BTreeMap::new(),
             properties_hash: None,
             ledger: IssuedCertificates::default(),
         })
@@ -105,6 +108,7 @@ impl State {
             ledger,
             revocations: map("revocations")?,
             services: map("services")?,
+            instances: map("instances")?,
             properties_hash: text(&json["propertiesHash"]),
         })
     }
@@ -120,6 +124,7 @@ impl State {
             "propertiesHash": self.properties_hash,
             "revocations": self.revocations,
             "services": self.services,
+            "instances": self.instances,
             "issued": self.ledger.to_json(),
         });
         format!("{json:#}\n")

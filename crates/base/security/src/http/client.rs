@@ -54,6 +54,10 @@ impl Default for Limits {
     }
 }
 
+/// A request extension that shortens the time in which to connect.
+#[derive(Clone, Copy)]
+pub(super) struct ConnectLimit(pub(super) Duration);
+
 /// A response future. It is boxed, so that only this crate compiles hyper's client.
 pub type ResponseFuture<Body = Bytes> =
     Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send>>;
@@ -186,6 +190,7 @@ impl ClientInner {
         self.address(&mut request)?;
         // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
+        let connect_limit = request.extensions().get::<ConnectLimit>().map(|it| it.0);
         let mut connection = capture_connection(&mut request);
         let mut sending = pin!(self.pool.request(request.map(Full::new)));
         // The response timeout starts only once connected. The connector has its own timeouts.
@@ -193,6 +198,10 @@ impl ClientInner {
             biased;
             response = &mut sending => Some(response),
             () = async { drop(connection.wait_for_connection_metadata().await) } => None,
+            // The branches above come first, so the request has not been sent.
+            () = sleep(connect_limit.unwrap_or_default()), if connect_limit.is_some() => {
+                return Err(HttpErrorKind::Unreachable.with_message("no connection yet"));
+            }
         };
         let (began, limit) = (Instant::now(), self.limits.response_timeout);
         let mut extras = Extensions::new();

@@ -38,6 +38,14 @@ impl HttpErrorKind {
         )
     }
 
+    /// Returns whether the server may have processed the request.
+    pub fn may_have_arrived(self) -> bool {
+        matches!(
+            self,
+            HttpErrorKind::TimedOut | HttpErrorKind::Lost | HttpErrorKind::InvalidResponse
+        )
+    }
+
     pub(super) fn with_message(self, message: impl Into<String>) -> HttpError {
         HttpError {
             kind: self,

@@ -85,6 +85,7 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("-console-", &["partitioner", "print-offsets"]),
     ("ottla produce", &["partitioner", "print-offsets"]),
     ("ottla consume", &["partitioner"]),
+    ("users", &["format"]),
 ];
 
 /// Keeps only the flags that were introduced earliest.

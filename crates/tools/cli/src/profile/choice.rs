@@ -382,7 +382,7 @@ impl ProfileSelection {
         })
     }
 
-    pub(crate) fn chosen_name(&self) -> Option<&str> {
+    fn chosen_name(&self) -> Option<&str> {
         self.chosen.as_ref().map(|(profile, _)| &*profile.name)
     }
 

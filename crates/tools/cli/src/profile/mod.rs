@@ -14,9 +14,11 @@ mod services;
 mod store;
 
 use ottla_client::ProfileChooser;
+use ottla_security::internal::http_client::split_urls;
 
 use crate::args::Options;
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
+use crate::exit::Usage;
 use crate::session::Session;
 use crate::suggestion::flag;
 
@@ -47,7 +49,8 @@ pub fn allows_service_change(
         .map_err(anyhow::Error::msg)
 }
 
-/// Returns the selected profile's service `name`, unless the command is for another cluster.
+/// Returns the service `name` of the `--command-config` file, or else of the selected profile,
+/// unless the command is for another cluster.
 pub fn service(
     session: &Session,
     options: &Options,
@@ -59,6 +62,9 @@ pub fn service(
         .transpose()?
         .unwrap_or_default();
     file.extend(options.client_properties()?);
+    if let Some(service) = ProfileService::from_properties(&file, name) {
+        return Ok(Some(service));
+    }
 
     let in_file = BOOTSTRAP_PROPERTIES
         .iter()
@@ -73,20 +79,51 @@ pub fn service(
     let selection = ProfileSelection::read(session, session.requested_profile())?;
     Ok(selection
         .for_registry(brokers)
-        .and_then(|profile| ProfileService::from_properties(profile.properties, name)))
+        .and_then(|profile| ProfileService::of_profile(&profile, name)))
 }
 
-/// Returns the flag that selects a service: `--profile` if the service is the selected profile's,
-/// and otherwise `url_flag` with its URL.
-pub fn service_flag(session: &Session, is_of_profile: bool, url_flag: &str, url: &str) -> String {
-    let selection = ProfileSelection::read(session, session.requested_profile()).ok();
-    let name = selection.as_ref().and_then(ProfileSelection::chosen_name);
-
-    match (name.filter(|_| is_of_profile), session.requested_profile()) {
+/// Returns the flag that selects a service: `--profile` if it is a profile's `service`, and
+/// otherwise `url_flag` with its URL.
+pub fn service_flag(
+    session: &Session,
+    service: Option<&ProfileService>,
+    url_flag: &str,
+    url: &str,
+) -> String {
+    let profile = service.and_then(|service| service.profile.as_deref());
+    match (profile, session.requested_profile()) {
         (Some(name), _) => flag("profile", name),
         (None, Some(name)) => flag("profile", name) + &flag(url_flag, url),
         (None, None) => flag(url_flag, url),
     }
+}
+
+/// Checks and normalizes a comma-separated list of a service's URLs. A bare `HOST:PORT` gets
+/// `scheme`. `service` and `password` name the service and its password option in errors.
+pub fn service_urls(
+    list: &str,
+    scheme: &str,
+    service: &str,
+    password: &str,
+) -> Result<String, Usage> {
+    let urls = split_urls(list);
+    if urls.is_empty() {
+        return Err(Usage(format!("the URL of the {service} is empty")));
+    }
+    if list.contains('@') {
+        return Err(Usage(format!(
+            "pass credentials with --user and {password}, not in the URL"
+        )));
+    }
+
+    let complete = |url: &str| {
+        if url.contains("://") {
+            url.to_owned()
+        } else {
+            format!("{scheme}://{url}")
+        }
+    };
+    Ok(Vec::from_iter(urls.into_iter().map(complete)).join(","))
 }
 
 /// Returns the names of all profiles, or none if the file cannot be read.

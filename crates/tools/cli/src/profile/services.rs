@@ -1,20 +1,25 @@
-//! The services of a profile: `ottla.schema.registry.url`, `ottla.connect.url` and `ottla.sql.url`.
+//! The services of a profile or client file: `ottla.schema.registry.url`, `ottla.connect.url` and
+//! `ottla.sql.url`. Each lists the URLs of the service's instances.
 //!
 //! Invariant: the brokers' TLS settings and password go only to these URLs, and only over HTTPS.
 
 use std::collections::BTreeMap;
 
 use anyhow::anyhow;
+use ottla_security::internal::http_client::split_urls;
 use ottla_security::internal::{service_url_property, user_and_password};
 use ottla_wire::common::config_providers;
 
+use super::choice::ChosenProfile;
 use crate::session::runtime;
 
 type Properties = BTreeMap<String, String>;
 
 pub struct ProfileService {
-    /// The base URL, without a trailing slash.
+    /// The base URLs, without trailing slashes and separated by commas.
     pub url: String,
+    /// The profile that names the service. `None` if the command line or its file does.
+    pub profile: Option<String>,
     /// The properties that the service shares with the brokers.
     shared: Properties,
 }
@@ -22,21 +27,30 @@ pub struct ProfileService {
 impl ProfileService {
     /// `name` is the service's name in `ottla serve --with`.
     pub fn from_properties(properties: &Properties, name: &str) -> Option<ProfileService> {
-        let url = properties
-            .get(&service_url_property(name))?
-            .trim()
-            .trim_end_matches('/')
-            .to_owned();
-        let shared = if url.starts_with("https://") {
+        let urls = split_urls(properties.get(&service_url_property(name))?);
+        let shared = if urls.iter().all(|url| url.starts_with("https://")) {
             properties.clone()
         } else {
             Properties::new()
         };
-        (!url.is_empty()).then_some(ProfileService { url, shared })
+        (!urls.is_empty()).then(|| ProfileService {
+            url: urls.join(","),
+            profile: None,
+            shared,
+        })
     }
 
-    pub fn is_at(&self, url: &str) -> bool {
-        url.trim().trim_end_matches('/') == self.url
+    pub(crate) fn of_profile(profile: &ChosenProfile<'_>, name: &str) -> Option<ProfileService> {
+        Some(ProfileService {
+            profile: Some(profile.name.to_owned()),
+            ..ProfileService::from_properties(profile.properties, name)?
+        })
+    }
+
+    /// Returns whether each URL of `list` is an instance of this service.
+    pub fn is_at(&self, list: &str) -> bool {
+        let (own, given) = (split_urls(&self.url), split_urls(list));
+        !given.is_empty() && given.iter().all(|url| own.contains(url))
     }
 
     /// Returns the `ssl.*` properties.

@@ -1,17 +1,28 @@
-//! Builds the self-contained client properties that `ottla users` gives to a user.
+//! Builds the client file that `ottla users` gives to a user, in Java's or librdkafka's format.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::{Context, bail};
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::session::Session;
-use ottla_security::internal::{escape_property, password_entry, read_text, service_url_property};
+use ottla_security::internal::http_client::split_urls;
+use ottla_security::internal::{
+    escape_property, password_entry, read_text, service_lines, service_url_property,
+};
 use ottla_wire::common::config_providers;
 
 type Properties = BTreeMap<String, String>;
 
-/// Returns the addresses and CA of the caller's connection, with the user's login.
+const CA_FILE: &str = "kafka-ca.pem";
+
+pub(super) fn is_for_librdkafka(options: &Options) -> bool {
+    options.last("format") == Some("librdkafka")
+}
+
+/// Returns the addresses and CA of the caller's connection, with the user's login. For librdkafka,
+/// it writes the CA to a file.
 pub(super) fn properties(
     session: &mut Session,
     options: &Options,
@@ -39,10 +50,24 @@ pub(super) fn properties(
         },
     );
     set("sasl.mechanism", mechanism);
-    set(
-        "sasl.jaas.config",
-        &password_entry(mechanism, user, password),
-    );
+    if is_for_librdkafka(options) {
+        // The format has no quotes or escapes.
+        if password.trim() != password || password.contains(char::is_control) {
+            bail!(
+                "librdkafka's file cannot hold a password with a control character or with a space \
+                 at either end; choose another"
+            );
+        }
+        set("sasl.username", user);
+        set("sasl.password", password);
+        // librdkafka before 2.0 does not check the host name by default.
+        set("ssl.endpoint.identification.algorithm", "https");
+    } else {
+        set(
+            "sasl.jaas.config",
+            &password_entry(mechanism, user, password),
+        );
+    }
 
     let path = own
         .get("ssl.truststore.location")
@@ -56,11 +81,14 @@ pub(super) fn properties(
     if let Some(pem) =
         pem.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY"))
     {
-        set("ssl.truststore.type", "PEM");
-        set(
-            "ssl.truststore.certificates",
-            &pem.split_whitespace().collect::<Vec<_>>().join(" "),
-        );
+        let words: Vec<&str> = pem.split_whitespace().collect();
+        if is_for_librdkafka(options) {
+            let pem = words.join("\n").replace("\nCERTIFICATE-", " CERTIFICATE-") + "\n";
+            set("ssl.ca.location", &write_ca(options, &pem)?);
+        } else {
+            set("ssl.truststore.type", "PEM");
+            set("ssl.truststore.certificates", &words.join(" "));
+        }
     } else if let Some(path) = path {
         session.warn(format_args!(
             "cannot include the CA from {path}; add ssl.truststore.* to the user's properties"
@@ -69,13 +97,44 @@ pub(super) fn properties(
     Ok(file)
 }
 
-pub(super) fn to_text(properties: &Properties) -> String {
-    let lines: String = properties
-        .iter()
-        .map(|(key, value)| format!("{key}={}\n", escape_property(value)))
-        .collect();
-    format!(
+/// Writes the CA beside the client file, or to the current directory, and returns its path. A value
+/// in librdkafka's files cannot have line breaks, which PEM needs.
+fn write_ca(options: &Options, pem: &str) -> anyhow::Result<String> {
+    let client_file = options.value("file")?.unwrap_or(CA_FILE);
+    let path = std::path::absolute(client_file)?.with_file_name(CA_FILE);
+    let shown = path.display().to_string();
+
+    match std::fs::read(&path) {
+        Ok(existing) if existing == pem.as_bytes() => {}
+        Ok(_) => bail!("{shown} has another CA; move it, or give --file in another directory"),
+        Err(_) => std::fs::write(&path, pem).with_context(|| format!("cannot write {shown}"))?,
+    }
+    Ok(shown)
+}
+
+pub(super) fn to_text(options: &Options, properties: &Properties) -> String {
+    let is_java = !is_for_librdkafka(options);
+    let mut text = if is_java {
         "# Keep this file private. To use it: ottla profile create NAME --command-config FILE \
-         --use\n{lines}"
-    )
+         --use\n"
+    } else {
+        "# Keep this file private. On another machine, copy the CA too and change its path here.\n"
+    }
+    .to_owned();
+
+    // librdkafka rejects unknown keys, so it gets the services as comments.
+    let prefix = if is_java { "" } else { "#! " };
+    for (key, value) in properties {
+        let value = if is_java {
+            escape_property(value)
+        } else {
+            value.clone()
+        };
+        text += &if key.starts_with("ottla.") {
+            service_lines(prefix, key, &split_urls(&value))
+        } else {
+            format!("{key}={value}\n")
+        };
+    }
+    text
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
 use ottla_admin_tools::counts::pluralize;
-use ottla_cli::args::{self, Options, file, flag};
+use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Table, print_json, text};
 use ottla_cli::propagation::CommittedChanges;
@@ -40,6 +40,12 @@ pub(super) fn command() -> Command {
             "file",
             "Write the user's client properties to this file [default: standard output]",
         ),
+        value(
+            "format",
+            "FORMAT",
+            "Format of the client file. kcat and confluent-kafka take librdkafka [default: java]",
+        )
+        .value_parser(["java", "librdkafka"]),
         file(
             "password-file",
             "Read the new password from a file [default: generate one]",
@@ -75,10 +81,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                         .collect(),
                 );
             }
-            let default = [(
-                Mechanism::ScramSha512,
-                Mechanism::ScramSha512.min_iterations(),
-            )];
             match (action, users.get(user)) {
                 ("list", _) => list(session, &users)?,
                 ("add", Some(_)) => {
@@ -88,7 +90,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                     )
                 }
                 ("add", None) => {
-                    set_password(session, &options, admin, user, &default).await?;
+                    set_password(session, &options, admin, user, &[]).await?;
                     CommittedChanges {
                         new_user: Some(user.to_owned()),
                         ..Default::default()
@@ -147,7 +149,9 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
                 user.escape_debug()
             )));
         }
-        [action @ ("add" | "password"), user] => (action, user, &["file", "password-file"]),
+        [action @ ("add" | "password"), user] => {
+            (action, user, &["file", "format", "password-file"])
+        }
         ["remove", user] => ("remove", user, &["acls"]),
         [other, ..] => {
             return Err(Usage(format!(
@@ -155,7 +159,7 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
             )));
         }
     };
-    match ["file", "password-file", "acls"]
+    match ["file", "format", "password-file", "acls"]
         .into_iter()
         .find(|flag| options.has(flag) && !flags.contains(flag))
     {
@@ -234,11 +238,12 @@ async fn set_password(
         || random_password().map_err(anyhow::Error::msg),
         secret::from_file,
     )?;
-    let (mechanism, _) = credentials
-        .last()
-        .context("the user has only unknown SCRAM mechanisms")?;
+    let mechanism = credentials.last().map_or(Mechanism::ScramSha512, |it| it.0);
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
-    let (path, content) = (options.value("file")?, client_file::to_text(&properties));
+    let (path, content) = (
+        options.value("file")?,
+        client_file::to_text(options, &properties),
+    );
     // Write the file first, so that a wrong path cannot lose a generated password.
     let staged = path
         .map(|path| {
@@ -246,18 +251,17 @@ async fn set_password(
                 .with_context(|| format!("cannot write {path}"))
         })
         .transpose()?;
-    let upsertion = |&(mechanism, iterations): &(Mechanism, i32)| Alteration::Upsertion {
-        mechanism,
-        iterations,
-        password: password.clone(),
-    };
-    alter(
-        session,
-        admin,
-        user,
-        credentials.iter().map(upsertion).collect(),
-    )
-    .await?;
+
+    // Set both mechanisms, because some clients have only one.
+    let upsertions = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
+        let known = credentials.iter().find(|it| it.0 == mechanism);
+        Alteration::Upsertion {
+            mechanism,
+            iterations: known.map_or(mechanism.min_iterations(), |it| it.1),
+            password: password.clone(),
+        }
+    });
+    alter(session, admin, user, upsertions.into()).await?;
     if let Some((path, staged)) = path.zip(staged) {
         let (_, kept) = staged.keep()?;
         std::fs::rename(&kept, path).with_context(|| {
@@ -288,11 +292,15 @@ async fn set_password(
                 session.out,
                 "The password of {user} is in {path}. With that file, {user} runs:"
             )?;
-            writeln!(
-                session.out,
-                "  ottla profile create team --command-config {} --use",
-                shell_word(path)
-            )?;
+            let file = shell_word(path);
+            if client_file::is_for_librdkafka(options) {
+                writeln!(session.out, "  kcat -F {file} -L")?;
+            } else {
+                writeln!(
+                    session.out,
+                    "  ottla profile create team --command-config {file} --use"
+                )?;
+            }
         }
         (_, None) => write!(session.out, "{content}")?,
     }

@@ -126,7 +126,8 @@ impl RunningServices {
                     .replace("://[::]:", &advertised);
             }
             shared.siblings.retain(|_, url| url.starts_with("https://"));
-            directory.set_services(shared.siblings)?;
+            let node_id = host.properties.get("node.id").map_or("", String::as_str);
+            directory.set_services(node_id, shared.siblings)?;
         }
         Ok(())
     }
