@@ -19,6 +19,7 @@ use crate::cluster::{AutoCreate, Cluster};
 use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
+use crate::service_replicas::service_replicas;
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that has a topic's name instead of its id.
@@ -79,8 +80,8 @@ impl ReadPosition {
 }
 
 impl CompactedTopic {
-    /// Opens the topic, creating it with one partition if needed. The replication factor is capped
-    /// at the broker count. A single replica fsyncs every write, to survive a power failure.
+    /// Opens the topic, creating it with one partition if needed. A small cluster gets fewer
+    /// replicas. A single replica fsyncs every write, to survive a power failure.
     pub fn open(
         cluster: &Cluster,
         mut topic: NewTopic,
@@ -91,10 +92,10 @@ impl CompactedTopic {
             let mut found = cluster.topic(&name, AutoCreate::Never).await;
             let mut is_new = false;
             if found.as_ref().is_err_and(is_missing) {
-                let brokers =
-                    i16::try_from(cluster.metadata().brokers.len().max(1)).unwrap_or(i16::MAX);
-                topic.replication_factor =
-                    topic.replication_factor.map(|wanted| wanted.min(brokers));
+                let admin = Admin::new(cluster.clone());
+                if let Some(wanted) = &mut topic.replication_factor {
+                    *wanted = service_replicas(&admin, &name, *wanted).await?;
+                }
                 topic.num_partitions = Some(1);
                 topic
                     .configs
@@ -105,11 +106,7 @@ impl CompactedTopic {
                         .entry("flush.messages".to_owned())
                         .or_insert_with(|| "1".to_owned());
                 }
-                match Admin::new(cluster.clone())
-                    .create_topics(&[topic], false)
-                    .await
-                    .remove(&name)
-                {
+                match admin.create_topics(&[topic], false).await.remove(&name) {
                     Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
                         return Err(error);
                     }

@@ -64,6 +64,7 @@ pub mod pool;
 pub mod producer;
 mod reachability;
 pub mod retry;
+mod service_replicas;
 pub mod share_consumer;
 
 pub use admin::Admin;

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::service_replicas;
 use ottla_client::producer::Delivery;
 use ottla_client::{
     Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord,
@@ -341,14 +342,17 @@ fn can_keep_timestamp(timestamp: i64, raw: &ConsumerRecord) -> bool {
 }
 
 async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Result<()> {
-    let replicas = wanted_replicas.min(admin.cluster().metadata().brokers.len().max(1));
+    let wanted_replicas = wanted_replicas as i16;
+    let replicas = service_replicas(admin, topic, wanted_replicas)
+        .await
+        .map_err(|error| client_failure(format_args!("cannot create the topic {topic}"), &error))?;
     if replicas < wanted_replicas {
         tracing::warn!(
             "the topic {topic} gets the replication factor {replicas}, not {wanted_replicas}, \
              because there are no more brokers"
         );
     }
-    let replication_factor = Some(replicas as i16).filter(|replicas| *replicas > 0);
+    let replication_factor = Some(replicas).filter(|replicas| *replicas > 0);
     let plain = || NewTopic {
         name: topic.to_owned(),
         num_partitions: Some(1),

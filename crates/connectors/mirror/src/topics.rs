@@ -4,21 +4,20 @@
 
 use ottla_client::admin::NewTopic;
 use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::service_replicas;
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, Result};
 
 use crate::flow::{Flow, Side};
 
 /// Returns the replication factor in `key`. The default is capped at the broker count.
-pub(crate) fn replicas(flow: &Flow, key: &str, admin: &Admin) -> Option<i16> {
-    let brokers = admin.cluster().metadata().brokers.len().max(1) as i64;
-    let wanted = flow.config.integer(key);
-    Some(if flow.config.is_set(key) {
-        wanted
-    } else {
-        wanted.min(brokers)
-    } as i16)
-    .filter(|count| *count != -1)
+pub(crate) async fn replicas(flow: &Flow, key: &str, admin: &Admin, topic: &str) -> Option<i16> {
+    let mut count = flow.config.integer(key) as i16;
+    if !flow.config.is_set(key) {
+        // If brokers are still missing, creating the topic reports it.
+        count = service_replicas(admin, topic, count).await.unwrap_or(count);
+    }
+    (count != -1).then_some(count)
 }
 
 /// Returns a topic creation error. `key` is the setting for its replication factor.
@@ -63,7 +62,7 @@ pub(crate) async fn ensure_compacted(
     let topic = NewTopic {
         name: name.to_owned(),
         num_partitions: Some(1),
-        replication_factor: replicas(flow, key, admin),
+        replication_factor: replicas(flow, key, admin, name).await,
         configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
         ..NewTopic::default()
     };

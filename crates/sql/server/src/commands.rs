@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_client::admin::NewTopic;
-use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
+use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition, service_replicas};
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_resource_limits::run_blocking;
 use ottla_sql::Engine;
@@ -407,9 +407,8 @@ async fn find_orphaned_resource(kafka: &Kafka, config: &Config) -> anyhow::Resul
 }
 
 async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
-    let replicas = config
-        .command_replicas
-        .min(i16::try_from(kafka.cluster().metadata().brokers.len().max(1)).unwrap_or(i16::MAX));
+    let name = config.command_topic();
+    let replicas = service_replicas(&kafka.admin, &name, config.command_replicas).await?;
     let mut configs = config.command_configs.clone();
     let for_ever = [
         ("cleanup.policy", "delete"),
@@ -425,7 +424,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
             .map(|(key, value)| (key.to_owned(), value.to_owned())),
     );
     let topic = NewTopic {
-        name: config.command_topic(),
+        name,
         num_partitions: Some(1),
         replication_factor: Some(replicas),
         configs,

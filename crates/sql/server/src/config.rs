@@ -434,7 +434,7 @@ fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<Processin
     let key = |name: &str| format!("ksql.logging.processing.{name}");
     let size = (
         keys.number(&key("topic.partitions"))?.unwrap_or(1),
-        keys.number(&key("topic.replication.factor"))?.unwrap_or(1),
+        keys.number(&key("topic.replication.factor"))?.unwrap_or(3),
     );
     let creation = keys
         .boolean(&key("topic.auto.create"))?

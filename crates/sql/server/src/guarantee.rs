@@ -160,7 +160,8 @@ async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
         .value?
         .parse()
         .ok()?;
-    let brokers = kafka.brokers();
+    // A broker that is starting or down counts, so that it does not weaken the guarantee.
+    let brokers = kafka.admin.describe_cluster(true).await.ok()?.brokers.len();
     (replicas > brokers).then(|| {
         format!("the brokers' {REPLICAS} is {replicas}, and the cluster has only {brokers}")
     })

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_client::admin::NewTopic;
+use ottla_client::internal::service_replicas;
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_sql::{Incident, IncidentKind, ProcessingLog};
 use ottla_wire::common::escape;
@@ -46,7 +47,10 @@ pub(crate) async fn start(
     config: &ProcessingLogConfig,
     counts: &Arc<Counts>,
 ) -> anyhow::Result<ProcessingLog> {
-    if let (Some(name), Some((partitions, replicas))) = (&config.topic, config.creation) {
+    if let (Some(name), Some((partitions, replicas))) = (&config.topic, config.creation)
+        && !matches!(kafka.describe(name).await, Ok(Some(_)))
+    {
+        let replicas = service_replicas(&kafka.admin, name, replicas).await?;
         let topic = NewTopic {
             name: name.clone(),
             num_partitions: Some(partitions),

@@ -4,6 +4,7 @@
 
 use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
+use ottla_client::internal::service_replicas;
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_wire::common::escape::shell_word;
@@ -12,7 +13,7 @@ use tracing::{info, warn};
 use super::failure::client_failure;
 
 /// Java's default replication factor.
-const DEFAULT_REPLICAS: usize = 3;
+const DEFAULT_REPLICAS: i16 = 3;
 
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
@@ -58,10 +59,15 @@ impl InternalTopic {
                 self.key
             )));
         }
-        let brokers = admin.cluster().metadata().brokers.len();
-        let replicas = self
-            .replication_factor
-            .unwrap_or(brokers.clamp(1, DEFAULT_REPLICAS) as i16);
+        let failure = |error: ClientError| {
+            client_failure(format_args!("cannot create the topic {name}"), &error)
+        };
+        let replicas = match self.replication_factor {
+            Some(replicas) => replicas,
+            None => service_replicas(admin, name, DEFAULT_REPLICAS)
+                .await
+                .map_err(failure)?,
+        };
         let mut configs = self.configs.clone();
         configs.retain(|key, _| {
             !["partitions", "replication.factor", "topic"].contains(&key.as_str())
@@ -96,11 +102,8 @@ impl InternalTopic {
                     reason.trim_end_matches('.')
                 )))
             }
-            Some(Err(error)) => Err(client_failure(
-                format_args!("cannot create the topic {name}"),
-                &error,
-            )),
-            _ if self.replication_factor.is_none() && brokers < DEFAULT_REPLICAS => {
+            Some(Err(error)) => Err(failure(error)),
+            _ if self.replication_factor.is_none() && replicas < DEFAULT_REPLICAS => {
                 info!(
                     "created the topic {name} with the replication factor {replicas}, because the \
                      cluster has no more brokers"

@@ -232,7 +232,6 @@ impl<'a> Clusters<'a> {
             topics.push(NewTopic {
                 name: name.clone(),
                 num_partitions: counts.get(&resource.name).copied(),
-                replication_factor: replicas(flow, key, &self.target),
                 configs: wanted
                     .into_iter()
                     .filter_map(|(key, value)| Some((key, value?)))
@@ -241,8 +240,12 @@ impl<'a> Clusters<'a> {
             });
             origins.insert(name, resource.name);
         }
-        if topics.is_empty() {
+        let Some(first) = topics.first() else {
             return BTreeSet::new();
+        };
+        let factor = replicas(flow, key, &self.target, &first.name).await;
+        for topic in &mut topics {
+            topic.replication_factor = factor;
         }
         for (name, result) in self.target.create_topics(&topics, false).await {
             match result {

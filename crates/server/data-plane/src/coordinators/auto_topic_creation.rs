@@ -6,12 +6,14 @@
 //! Differs: Kafka answers the first request with UNKNOWN_TOPIC_OR_PARTITION while it creates the
 //! topic. This broker waits briefly if the controller is healthy, which saves the client a retry.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::{boxed, is_stopping};
 use ottla_wire::common::topic_name;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::AclOperation::Create;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -24,6 +26,10 @@ use crate::context::Broker;
 
 /// Asks for the controller's default number of partitions or replicas.
 const USE_DEFAULT: i16 = -1;
+const MAX_LOGGED_FAILURES: usize = 1_000;
+
+/// Each topic's last failure. Clients retry many times a second, so only a new reason is logged.
+static LOGGED_FAILURES: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 /// Starts auto-creating the eligible topics in `names` with the broker's defaults, and waits
 /// briefly for them to appear in the metadata. Returns the error for each rejected topic.
@@ -106,18 +112,27 @@ pub(crate) async fn create_with_configs(
 }
 
 fn log_results(response: CreateTopicsResponse) {
+    let mut logged = LOGGED_FAILURES.lock();
+    if logged.len() > MAX_LOGGED_FAILURES {
+        logged.clear();
+    }
+
     for result in response.topics {
+        let previous = logged.remove(&result.name);
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => info!("auto-created topic {}", result.name),
             // Another request has created the topic in the meantime.
             ErrorCode::TopicAlreadyExists => {}
             code => {
                 let text = result.error_message.as_deref().unwrap_or(code.message());
-                warn!(
-                    "topic {} could not be created: {} ({text})",
-                    result.name,
-                    code.name()
-                );
+                if previous.as_deref() != Some(text) {
+                    warn!(
+                        "topic {} could not be created: {} ({text})",
+                        result.name,
+                        code.name()
+                    );
+                }
+                logged.insert(result.name, text.to_owned());
             }
         }
     }
@@ -213,8 +228,6 @@ fn topic_config(name: &str, value: String) -> CreatableTopicConfig {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     fn config(pairs: &[(&str, &str)]) -> BrokerConfig {
