@@ -281,6 +281,44 @@ groups:
         annotations:
           summary: "The connector {{ $labels.connector }} has changed or missed data."
           description: ottla connect ledger shows the fix for each entry.
+  # The services of a node, the Schema Registry and the SQL server.
+  - name: ottla-services
+    rules:
+      - alert: KafkaServiceDown
+        expr: ottla_service_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The service {{ $labels.service }} of {{ $labels.instance }} is down."
+          description: ottla health and the node's log have the cause.
+      - alert: KafkaRegistryNoLeader
+        expr: sum by (job) (schema_registry_leader) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The registry {{ $labels.job }} has no leader, so it rejects new schemas."
+          description: Its log has the cause. Check that all instances are scraped.
+      - alert: KafkaRegistryTopicUnreadable
+        expr: schema_registry_topic_readable == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The registry {{ $labels.instance }} cannot read its topic."
+          description: Run ottla health, and read the log of the registry.
+      - alert: KafkaSqlDegraded
+        expr: ottla_sql_degraded == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The SQL server {{ $labels.instance }} cannot read its command topic."
+          description: Run ottla health, and read the log of the server.
+      - alert: KafkaSqlQueryFailing
+        expr: ottla_sql_persistent_queries{state=~"ERROR|UNRESPONSIVE"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A query on {{ $labels.instance }} has failed or makes no progress."
+          description: SHOW QUERIES names it, and EXPLAIN shows its errors.
   # MirrorMaker, from its metrics.listener, and its connectors in a worker of Connect.
   - name: ottla-mirror
     rules:

@@ -609,3 +609,64 @@ tests:
             exp_annotations:
               summary: The balancer is blocked, so the cluster may not recover automatically.
               description: ottla cluster balancer status reports the cause.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_service_up{job="k",instance="a",service="sql"}', values: 0x60}
+      - {series: 'ottla_service_up{job="quiet",instance="b",service="sql"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaServiceDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a", service: "sql"}
+            exp_annotations:
+              summary: The service sql of a is down.
+              description: ottla health and the node's log have the cause.
+  - interval: 1m
+    input_series:
+      - {series: 'schema_registry_leader{job="k",instance="a"}', values: 0x60}
+      - {series: 'schema_registry_leader{job="quiet",instance="b"}', values: 1x60}
+      - {series: 'schema_registry_leader{job="quiet",instance="c"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaRegistryNoLeader
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k"}
+            exp_annotations:
+              summary: The registry k has no leader, so it rejects new schemas.
+              description: Its log has the cause. Check that all instances are scraped.
+  - interval: 1m
+    input_series:
+      - {series: 'schema_registry_topic_readable{job="k",instance="a"}', values: 0x60}
+      - {series: 'schema_registry_topic_readable{job="quiet",instance="b"}', values: 1x60}
+    alert_rule_test:
+      - alertname: KafkaRegistryTopicUnreadable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The registry a cannot read its topic.
+              description: Run ottla health, and read the log of the registry.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_sql_degraded{job="k",instance="a"}', values: 1x60}
+      - {series: 'ottla_sql_degraded{job="quiet",instance="b"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaSqlDegraded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The SQL server a cannot read its command topic.
+              description: Run ottla health, and read the log of the server.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_sql_persistent_queries{job="k",instance="a",state="ERROR"}', values: 1x60}
+      - {series: 'ottla_sql_persistent_queries{job="quiet",instance="b",state="ERROR"}', values: 0x60}
+    alert_rule_test:
+      - alertname: KafkaSqlQueryFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a", state: "ERROR"}
+            exp_annotations:
+              summary: A query on a has failed or makes no progress.
+              description: SHOW QUERIES names it, and EXPLAIN shows its errors.
