@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { clientOf, NO_PROBLEM, order } from './data.mjs';
+import { clientOf, order } from './data.mjs';
 import { background, eventually, LINK, serve, tool, ui } from './servers.mjs';
 import { Visitor } from './visitor.mjs';
 
@@ -110,7 +110,7 @@ export const platformSteps = {
     await client.send('orders', orders(30, 3));
     await client.send('fragile', orders(4, 2));
     await tool('consumer-groups', '--bootstrap-server', address, '--reset-offsets', '--group', 'audit', '--topic', 'fragile', '--to-latest', '--execute');
-    await visitor.sees(NO_PROBLEM, '3 brokers running');
+    await visitor.sees(/The cluster is running, with \d warning/, '3 brokers running', 'would be unavailable if one broker failed: fragile');
     await visitor.open('topics/orders/partitions');
     await visitor.change('Move', { within: visitor.row('1, 2, 3'), fields: { Brokers: '2, 1' }, command: /"replicas":\[2,1\]/ });
     await visitor.row(/2, 1(?!,)/).waitFor();
@@ -136,6 +136,7 @@ export const platformSteps = {
     await visitor.look('broker-down');
     await visitor.open('');
     await visitor.page.locator('.chip', { hasText: 'fragile' }).first().waitFor();
+    await visitor.sees('1 problem needs attention', 'Broker 3 is down, which leaves');
     await visitor.look('overview-broker-down');
     await visitor.open('topics/orders/partitions');
     await visitor.sees('2 under-replicated', 'broker 3 is out of sync');

@@ -50,6 +50,8 @@ fn every_command_in_the_sources_of_advice_runs() {
         }
     }
     assert!(commands.len() > 15, "{commands:?}");
+    // This one needs a worker of Connect, so the tests of the services run it.
+    commands.retain(|command| !command.starts_with("ottla connect status"));
     for command in commands {
         let command = command
             .replace("{id}", "2")

@@ -1,10 +1,13 @@
 //! Tests of `ottla health` while nodes fail and recover.
 
+use ottla::client::internal::service_replicas;
 use test_support::call::call;
 use test_support::cluster::Cluster;
 use test_support::programs::tool;
 use test_support::wait::TIMEOUT;
 
+use super::moves::run_ok;
+use super::placement::await_output;
 use super::*;
 
 /// Returns the exit code, and the kinds of the problems.
@@ -181,4 +184,74 @@ async fn can_stop_respects_a_min_isr_that_only_one_broker_sets() {
             "{servers}: {kinds:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn service_topics_wait_for_a_late_broker_but_not_for_a_dead_one() {
+    let mut cluster = Cluster::new_unformatted();
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2]);
+    let config = cluster.config(ClientKind::Admin, &[]);
+    let impatient = config.with_call_timeout(Duration::from_secs(2));
+    let impatient = ottla::client::Admin::connect(&impatient)
+        .await
+        .expect("connected");
+
+    let error = service_replicas(&impatient, "state", 3)
+        .await
+        .expect_err("it waits");
+    assert!(
+        matches!(error, ottla::client::ClientError::TimedOut { .. }),
+        "{error}"
+    );
+    assert_eq!(
+        service_replicas(&cluster.admin().await, "state", 2)
+            .await
+            .ok(),
+        Some(2)
+    );
+
+    let admin = cluster.admin().await;
+    let waiting = tokio::spawn(async move { service_replicas(&admin, "state", 3).await });
+    cluster.start_nodes(&[3]);
+    assert_eq!(waiting.await.expect("no panic").ok(), Some(3));
+
+    cluster.take(3).kill();
+    await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
+    assert_eq!(
+        service_replicas(&cluster.admin().await, "state", 3)
+            .await
+            .ok(),
+        Some(3)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_config_that_overrides_the_file_is_a_warning_only_for_a_lower_min_isr() {
+    let cluster = Cluster::start_with("log.retention.hours=5\n");
+    let store = |configs: &str| {
+        run_ok(
+            &cluster,
+            &format!("ottla configs --alter --broker-defaults --yes --add-config {configs}"),
+        )
+    };
+
+    store("min.insync.replicas=1,log.retention.ms=86400000,log.segment.bytes=9000000");
+    await_output(&cluster, "ottla health", |said| {
+        said.contains("min.insync.replicas=2 in the properties file has no effect")
+            && said.contains("--broker-defaults --add-config min.insync.replicas=2")
+            && said.contains("stored log.retention.ms overrides log.retention.hours")
+            && !said.contains("log.segment.bytes")
+    });
+    let (_, kinds) = health(&cluster, "--fail-on-warning").await;
+    let has = |kind: &str| kinds.iter().any(|it| it == kind);
+    assert!(
+        has("minIsrOverridden") && !has("configOverridden"),
+        "{kinds:?}"
+    );
+
+    store("min.insync.replicas=2");
+    await_output(&cluster, "ottla health", |said| {
+        said.contains("configs          ok")
+    });
 }

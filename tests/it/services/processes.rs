@@ -299,3 +299,38 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
         node.log()
     );
 }
+
+#[test]
+fn health_reports_a_failed_task_until_its_connector_is_deleted() {
+    let node = Node::start("connect", &[]);
+    let file = node.path("missing/out");
+    let config =
+        serde_json::json!({"connector.class": "FileStreamSink", "topics": "t", "file": file});
+    node.tool(&["topics", "create", "t"]);
+    assert_eq!(
+        node.status(
+            "connect",
+            &format!("PUT /connectors/sink/config {config}"),
+            &[]
+        ),
+        201
+    );
+
+    let output = eventually("health names the connector", || {
+        let output = node.tool(&["health"]);
+        String::from_utf8_lossy(&output.stdout)
+            .contains("1 connector failed: sink")
+            .then_some(output)
+    });
+    assert_eq!(output.status.code(), Some(1));
+    let status = node.tool(&["connect", "status", "--url", &node.urls["connect"]]);
+    assert!(
+        String::from_utf8_lossy(&status.stdout).contains("sink"),
+        "{status:?}"
+    );
+
+    assert_eq!(node.status("connect", "DELETE /connectors/sink", &[]), 204);
+    eventually("health succeeds", || {
+        node.tool(&["health"]).status.success().then_some(())
+    });
+}

@@ -127,7 +127,8 @@ impl Cause {
             Cause::Down(_) => (
                 "brokerDown",
                 "broker # is down",
-                "start it, or run 'ottla cluster decommission --id #'",
+                "start or replace it; if enough other brokers remain, you can run 'ottla cluster \
+                 decommission --id #'",
             ),
             Cause::Silent(_) => (
                 "brokerSilent",
@@ -160,7 +161,11 @@ impl Cause {
                 "somebody else is moving partitions",
                 "wait for those moves; 'kafka-reassign-partitions --list' shows them",
             ),
-            Cause::Waiting => ("waiting", "that has not lasted long enough yet", ""),
+            Cause::Waiting => (
+                "waiting",
+                "the balancer first waits to see whether that lasts",
+                "",
+            ),
             Cause::Moving => (
                 "moving",
                 "a move is under way there",
@@ -346,10 +351,10 @@ impl fmt::Display for PlanProblem {
                 f.write_str("partitions stay unevenly spread over the racks")
             }
             ProblemKind::Unfixed(Reason::Skew(measure)) => {
-                write!(f, "the brokers stay uneven in {measure}")
+                write!(f, "nothing has evened out the {measure} yet")
             }
             ProblemKind::Unfixed(Reason::Election | Reason::Resumed) | ProblemKind::Paused => {
-                f.write_str("nothing is evened out")
+                f.write_str("nothing is rebalanced")
             }
             ProblemKind::LeftOut => f.write_str("a broker is left out"),
         }?;

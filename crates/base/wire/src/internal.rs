@@ -20,6 +20,10 @@ pub mod process {
     pub use crate::common::process::*;
 }
 
+pub mod notices {
+    pub use crate::protocol::notices::*;
+}
+
 pub mod retries {
     pub use crate::common::retries::*;
 }

@@ -49,7 +49,7 @@ pub mod internal {
     pub use crate::ledger::ledger_entries;
     pub use crate::snapshots::snapshots_of;
     pub use crate::status::{root_cause, state_of};
-    pub use crate::subscription::{sink_group_id, subscribes_to};
+    pub use crate::subscription::{Subscription, sink_group_id, subscribes_to};
 }
 
 /// Runs a worker. The `bool` argument enables strict Kafka compatibility.

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::client::json_str;
 
-pub(crate) struct Subscription {
+pub struct Subscription {
     pub(crate) group: String,
     /// Whether the sink overrides the bootstrap servers, and so may use a different cluster.
     pub(crate) has_own_brokers: bool,
@@ -17,7 +17,7 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// `info` is the response to `GET /connectors/NAME`.
-    pub(crate) fn from_info(info: &Value) -> Subscription {
+    pub fn from_info(info: &Value) -> Subscription {
         let config = |key: &str| {
             Some(json_str(&info["config"][key]).trim()).filter(|value| !value.is_empty())
         };
@@ -40,7 +40,7 @@ impl Subscription {
         }
     }
 
-    pub(crate) fn has(&self, topic: &str) -> bool {
+    pub fn has(&self, topic: &str) -> bool {
         self.names.iter().any(|name| name == topic)
             || self
                 .pattern

@@ -11,7 +11,9 @@ use ottla_client::{ClientKind, Cluster};
 use ottla_connect_api::{Plugin, Properties};
 use ottla_connect_core::config::{Mode, WorkerConfig, client_config};
 use ottla_connect_core::plugins::Plugins;
+use ottla_connect_core::storage::State;
 use ottla_connect_rest::bodies::NewConnector;
+use ottla_service::colocated::child::FAILED_CONNECTORS;
 use ottla_service::endpoint::Pending;
 use ottla_service::logins::Users;
 use tokio::sync::{oneshot, watch};
@@ -23,6 +25,7 @@ use crate::herder::{Herder, HerderContext, SetLogLevel};
 use crate::java::{self, JavaSettings, JavaWorkers};
 use crate::rest::{self, Backend, BoundListeners, RestServer, RouteScope};
 
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long storing a startup file's connector waits for a rebalance or a new leader.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -176,6 +179,38 @@ impl Server {
                         .unwrap_or_else(|| anyhow!("the worker has stopped"))
                 },
             )
+        })
+    }
+
+    /// Keeps the node's list of failed connectors current. It never ends.
+    #[doc(hidden)]
+    pub fn report_failures(&self) -> Pending<'static, ()> {
+        let backend = Arc::clone(&self.backend);
+        Box::pin(async move {
+            loop {
+                let mut failed = Vec::new();
+                for info in backend.herder.known_statuses() {
+                    let mut parts = info.tasks.iter().map(|it| &it.1).chain([&info.connector]);
+                    if parts.any(|part| part.state == State::Failed) {
+                        failed.push(info.name.clone());
+                    }
+                }
+
+                if let Some(java) = &backend.java
+                    && let Ok((_, all)) = java.read("/connectors?expand=status").await
+                {
+                    for (name, it) in all.as_object().into_iter().flatten() {
+                        let tasks = it["status"]["tasks"].as_array().into_iter().flatten();
+                        let mut parts = tasks.chain([&it["status"]["connector"]]);
+                        if parts.any(|part| part["state"] == "FAILED") {
+                            failed.push(name.clone());
+                        }
+                    }
+                }
+
+                *FAILED_CONNECTORS.lock() = failed;
+                sleep(FAILURE_POLL_INTERVAL).await;
+            }
         })
     }
 

@@ -280,8 +280,10 @@ pub fn start_colocated(
         };
         let ((fail, failure), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
         let running = tokio::spawn(async move {
+            let reporting = server.report_failures();
             tokio::select! {
                 error = server.failed() => drop(fail.send(one_line(&error))),
+                () = reporting => {}
                 _ = stopped => {}
             }
             server.stop().await;

@@ -10,12 +10,12 @@ use hyper::Method;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::{ClientKind, Consumer};
 use ottla_connect_cli::internal::{
-    CONSUMER_PROPERTIES, Queue, ResendJob, count_by_cause, dead_letter_topic, encode_segment,
-    has_only_references, is_connection_key, is_named_as_secret, ledger_entries, mask_url_passwords,
-    sink_group_id, snapshots_of, state_of,
+    CONSUMER_PROPERTIES, Queue, ResendJob, Subscription, count_by_cause, dead_letter_topic,
+    encode_segment, has_only_references, is_connection_key, is_named_as_secret, ledger_entries,
+    mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
@@ -116,6 +116,31 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
         .group(&sink_group_id(info))
 }
 
+/// Returns a sink's lag. As in `ottla connect status`, a partition without a commit counts in full.
+fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
+    let (group, subscription) = (sink_group(info, snapshot)?, Subscription::from_info(info));
+    let committed: BTreeSet<(&str, i32)> = group
+        .partitions
+        .iter()
+        .filter(|(_, it)| it.position.committed.is_some())
+        .map(|(name, _)| (name.topic.as_str(), name.partition))
+        .collect_set();
+
+    let mut lag = group.lag();
+    for topic in snapshot?
+        .topics
+        .iter()
+        .filter(|it| subscription.has(it.name()))
+    {
+        for (index, it) in (0..).zip(&topic.partitions) {
+            if !committed.contains(&(topic.name(), index)) {
+                lag = Some(lag.unwrap_or(0).saturating_add(it.end? - it.start?));
+            }
+        }
+    }
+    lag
+}
+
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
 fn last_error(part: &Value) -> Option<Value> {
     let error = &part["last_error"];
@@ -178,7 +203,7 @@ async fn connector_row(
     json!({
         "name": info["name"], "type": str_or_empty(&info["type"]), "class": str_or_empty(&info["config"][CLASS]), "state": state_of(status),
         "trace": trace(&status["connector"]), "tasks": array_or_empty(&status["tasks"]).iter().map(task).collect::<Value>(),
-        "lag": long_as_string(group.and_then(Group::lag)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
+        "lag": long_as_string(sink_lag(info, snapshot)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
         "deadLetterTopic": dead_letter_topic(info).ok(), "lastError": last_error(&status["connector"]),
         "ledgerEntries": ledger_entries(status).len(), "isJar": status["connector"]["runtime"] == "java", "isDegraded": is_degraded(status),
     })
@@ -233,9 +258,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
     });
     for both in &mut all {
-        both["lag"] = sink_group(&both["info"], snapshot.as_deref())
-            .and_then(Group::lag)
-            .into();
+        both["lag"] = sink_lag(&both["info"], snapshot.as_deref()).into();
     }
     let page = list::paginate(call, all.iter().collect(), |both, field| {
         Some(match field {

@@ -23,6 +23,8 @@ const TOP_LIST_LEN: usize = 5;
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The health statuses from best to worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
+/// Marks a finding that a broker's outage explains, with the text to add to that finding.
+const EFFECT: &str = "effect";
 
 fn link(page: &str, name: &str) -> Value {
     json!({"page": page, "name": name})
@@ -38,11 +40,12 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
                 "topic",
                 item.rsplit_once('-').map_or(item, |(topic, _)| topic),
             ),
-            "topics" | "internal topics" => link("topic", first_word),
+            "topics" | "internal topics" | "redundancy" => link("topic", first_word),
             "bucket" => first_word.rsplit_once('-').map_or_else(
                 || link("broker", first_word),
                 |(topic, _)| link("topic", topic),
             ),
+            "connectors" => link("connector", item),
             "nodes" => link("broker", first_word),
             "transactions" => link("transactions", ""),
             _ => link("brokers", ""),
@@ -72,7 +75,12 @@ fn from_health_check(check: &Value) -> Value {
             str_or_empty(&check["name"])
         };
         let links = links(subject, array_or_empty(&it["items"]));
-        json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links})
+        let mut shown = json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links});
+        // The message of the cause already tells of it.
+        if it["isEffect"] == true {
+            shown[EFFECT] = "".into();
+        }
+        shown
     };
     let mut shown = check.clone();
     shown["findings"] = array_or_empty(&check["findings"])
@@ -81,6 +89,47 @@ fn from_health_check(check: &Value) -> Value {
         .map(finding)
         .collect();
     shown
+}
+
+/// Marks the last finding of a check as one that a machine's outage would explain.
+fn mark_effect(check: &mut Value, is_effect: bool) {
+    let last = check["findings"]
+        .as_array_mut()
+        .and_then(|all| all.last_mut());
+    if let Some(finding) = last.filter(|_| is_effect) {
+        finding[EFFECT] = format!(" {}", str_or_empty(&finding["message"])).into();
+    }
+}
+
+/// Moves the effects of an outage into its finding, which is the first of the first check.
+fn merge_effects(checks: &mut [Value]) {
+    let (nodes, others) = checks.split_at_mut(1);
+    let mut cause = nodes[0]["findings"].get_mut(0);
+
+    for check in others {
+        let (findings, mut kept) = (array_or_empty(&check["findings"]).to_vec(), Vec::new());
+        for mut finding in findings {
+            let effect = finding.as_object_mut().and_then(|it| it.remove(EFFECT));
+            let (Some(cause), Some(effect)) = (&mut cause, effect) else {
+                kept.push(finding);
+                continue;
+            };
+
+            cause["message"] = [&cause["message"], &effect]
+                .map(str_or_empty)
+                .concat()
+                .into();
+            let mut links = array_or_empty(&cause["links"]).to_vec();
+            for link in array_or_empty(&finding["links"]) {
+                if links.len() < MAX_LINKS && !links.contains(link) {
+                    links.push(link.clone());
+                }
+            }
+            cause["links"] = links.into();
+            check["summary"] = "affected by the outage above".into();
+        }
+        check["findings"] = kept.into();
+    }
 }
 
 /// Builds a finding that lists `names`, unless empty. `page` doubles as the noun in the message.
@@ -274,6 +323,10 @@ async fn connectors_check(call: &ApiCall) -> Value {
         .filter(|(_, it)| is_degraded(&it["status"]))
         .map(|(name, _)| name.as_str())
         .collect();
+    let unassigned = all
+        .clone()
+        .filter(|(_, it)| state_of(&it["status"]) == "UNASSIGNED")
+        .count();
     let differing: Vec<&str> = all
         .clone()
         .filter(|(_, it)| !ledger_entries(&it["status"]).is_empty())
@@ -299,6 +352,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         &mut check,
         finding("warning", "connector", &troubled, words),
     );
+    mark_effect(&mut check, unassigned > 0 && unassigned == troubled.len());
     add_warning(
         &mut check,
         finding("warning", "connector", &differing, of_ledgers),
@@ -345,6 +399,8 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
         not_checked,
     );
     check["name"] = "queries".into();
+    let has_error = |it: &Value| it["statusCount"]["ERROR"].as_u64() > Some(0);
+    mark_effect(&mut check, !all.iter().any(has_error));
     Some((check, failed.into_iter().map(str::to_owned).collect()))
 }
 
@@ -367,9 +423,10 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
             json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]}),
         ]
     };
-    let mut checks = match health.as_deref() {
+    let mut checks: Vec<Value> = match health.as_deref() {
         Some(Ok(report)) => array_or_empty(&report["checks"])
             .iter()
+            .filter(|check| check["name"] != "connectors" || connectors.is_none())
             .map(from_health_check)
             .collect(),
         Some(Err(problem)) => unchecked(&problem.message),
@@ -381,6 +438,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
             .chain(connectors)
             .chain(queries),
     );
+    merge_effects(&mut checks);
     let status = STATUSES
         .into_iter()
         .rfind(|status| checks.iter().any(|check| check["status"] == *status));

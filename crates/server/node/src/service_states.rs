@@ -30,8 +30,20 @@ pub(crate) fn set_state(name: &str, state: State) {
                 state,
                 ends: 0,
                 last_end: None,
+                failed: Vec::new(),
             }),
         }
+    });
+}
+
+pub(crate) fn set_failed(name: &str, failed: &[String]) {
+    SERVICES.send_if_modified(|services| {
+        let changed = services
+            .iter_mut()
+            .find(|service| service.name == name && service.failed != failed);
+        changed
+            .map(|service| service.failed = failed.to_vec())
+            .is_some()
     });
 }
 

@@ -68,6 +68,8 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
         &format!("--config {}", tiered.properties(1)),
         has_all,
     );
+    let health = tiered.try_tool("ottla health --output json").stdout;
+    let warns = String::from_utf8_lossy(&health).contains("usersNotBackedUp");
     tiered.take(1).kill();
     assert!(
         SECRETS
@@ -77,6 +79,7 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     assert_no_secrets(tiered);
     let is_plain = any_file_contains(&tiered.store(), "bernadette");
+    assert_eq!(warns, is_plain, "health warns if the backup lacks alice");
     let report = restore_and_start(tiered, &[1]);
     assert_eq!(described(tiered), before);
     assert_eq!(

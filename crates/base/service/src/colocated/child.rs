@@ -14,6 +14,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, anyhow, bail};
 use ottla_wire::common::errors::one_line;
+use ottla_wire::internal::sync::Mutex;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags,
@@ -31,6 +32,9 @@ use crate::signals::StopSignals;
 pub const COMMAND: &str = "service";
 /// Gives a service about a quarter of a CPU when it competes with a busy broker.
 const NICENESS: i32 = 5;
+
+/// What a worker of Connect reports to the node, for `ottla health`.
+pub static FAILED_CONNECTORS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// Returns the command for a service's process, and the node's end of its socket.
 pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream)> {
@@ -244,6 +248,7 @@ async fn handle_commands(
         let seen = Some(loggers().seen())
             .filter(|seen| std::mem::replace(&mut told, seen.len()) != seen.len());
         let _ = reports.send(Report::Alive(seen.unwrap_or_default()));
+        let _ = reports.send(Report::FailedConnectors(FAILED_CONNECTORS.lock().clone()));
     }
 }
 

@@ -24,6 +24,8 @@ pub enum Report {
     Ready(ReadyInfo),
     /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
+    /// Follows each heartbeat.
+    FailedConnectors(Vec<String>),
     /// The process received a stop signal, and waits for the node to stop it.
     Signalled,
     /// The process is exiting with this error.
@@ -129,6 +131,7 @@ impl Report {
                 &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }),
             ),
             Report::Alive(loggers) => encode_line("alive", &json!(loggers)),
+            Report::FailedConnectors(names) => encode_line("connectors", &json!(names)),
             Report::Signalled => encode_line("signalled", &Value::Null),
             Report::Failed(reason) => encode_line("failed", &json!(reason)),
         }
@@ -143,6 +146,7 @@ impl Report {
                 token: it["token"].as_str().map(Secret::new),
             }),
             ("alive", loggers) => Report::Alive(list(&loggers)),
+            ("connectors", names) => Report::FailedConnectors(list(&names)),
             ("signalled", _) => Report::Signalled,
             ("failed", reason) => Report::Failed(text(&reason)),
             _ => return None,

@@ -15,6 +15,7 @@ pub mod config_type;
 pub mod error_code;
 pub mod frame;
 pub mod messages;
+pub(crate) mod notices;
 pub mod records;
 pub mod registry;
 pub(crate) mod service_report;

@@ -33,6 +33,8 @@ pub struct ServiceReport {
     pub ends: u64,
     /// The time (epoch milliseconds) and reason of the last exit.
     pub last_end: Option<(i64, String)>,
+    /// The connectors that have failed or have a failed task.
+    pub failed: Vec<String>,
 }
 
 pub fn to_json(services: &[ServiceReport]) -> String {
@@ -42,7 +44,7 @@ pub fn to_json(services: &[ServiceReport]) -> String {
             .find(|(state, _)| *state == it.state)
             .map(|(_, name)| *name);
         let (ended_ms, cause) = it.last_end.clone().unzip();
-        json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause })
+        json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause, "failed": it.failed })
     };
     services.iter().map(entry).collect::<Value>().to_string()
 }
@@ -56,6 +58,7 @@ pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
             last_end: it["endedMs"]
                 .as_i64()
                 .zip(it["cause"].as_str().map(str::to_owned)),
+            failed: serde_json::from_value(it["failed"].clone()).unwrap_or_default(),
         })
     };
     serde_json::from_slice::<Value>(text)

@@ -19,6 +19,8 @@ mod group_bounds;
 mod listeners;
 mod log_config;
 mod metrics;
+#[doc(hidden)]
+pub mod overrides;
 mod prefixes;
 #[doc(hidden)]
 pub mod references;

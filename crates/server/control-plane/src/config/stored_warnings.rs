@@ -7,8 +7,10 @@ use ottla_log::internal::unapplied;
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::notices::MIN_ISR_IGNORED;
 use ottla_wire::internal::sync::Mutex;
 
+use super::overrides::overridden_settings;
 use super::{BrokerConfig, fallbacks};
 
 /// The config warnings that were already logged.
@@ -44,7 +46,12 @@ impl LoggedWarnings {
                 let of_secrets = configs().filter_map(|(name, text)| {
                     unapplied::secret_reference_warning(name, text, node.originals())
                 });
-                self.warn_new(&resource.name, warnings.chain(of_secrets).collect_set());
+                let of_file = overridden_settings(image, node)
+                    .into_iter()
+                    .filter(|[kind, ..]| kind == MIN_ISR_IGNORED && resource.name.is_empty())
+                    .map(|[_, message, advice]| format!("{message}; {advice}"));
+                let all = warnings.chain(of_secrets).chain(of_file);
+                self.warn_new(&resource.name, all.collect_set());
             }
         }
     }

@@ -27,6 +27,7 @@ use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::notices::{Notice, USERS_NOT_BACKED_UP};
 use ottla_wire::protocol::messages::ConfigRecord;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -237,6 +238,17 @@ impl BackupLoop {
             .await
             .map_err(|error| error.to_string())?;
         Ok(due_ms.map(|due_ms| (image, due_ms)))
+    }
+
+    pub(crate) fn users_notice(&self) -> Option<Notice> {
+        let notice = [
+            USERS_NOT_BACKED_UP,
+            "a restore would lack the users that were added or changed, because the backup is not \
+             encrypted",
+            "encrypt the bucket (rsm.config.encryption.*), or add them again after a restore",
+        ];
+        MetadataBackup::withholds_users(&self.store, &self.broker.image())
+            .then(|| notice.map(str::to_owned))
     }
 
     fn metadata_of(&self, image: &MetadataImage) -> Result<MetadataBackup, String> {

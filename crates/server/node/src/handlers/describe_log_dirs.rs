@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_control_plane::config::overrides::overridden_settings;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::report;
@@ -18,7 +19,7 @@ use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::service_report;
+use ottla_wire::internal::{notices, service_report};
 use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
@@ -27,6 +28,7 @@ use ottla_wire::protocol::messages::describe_log_dirs_response::{
 use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::backup::before_deletion;
+use crate::backup::rounds::BackupLoop;
 use crate::{service_states, tier_report};
 
 /// With this tagged field, a broker asks for a test write in each directory. The size of those
@@ -112,6 +114,10 @@ pub(crate) async fn handle(
     if report::is_requested(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields = broker.damage_report().await.to_fields();
         service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
+
+        let mut found = overridden_settings(&broker.image(), broker.dynamic_config.static_config());
+        found.extend(BackupLoop::from_broker(broker).and_then(|it| it.users_notice()));
+        notices::add_to(&mut response.unknown_tagged_fields, &found);
     }
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
         let is_wanted = |name: &TopicPartition| {

@@ -63,7 +63,22 @@ pub struct DeletedTopic {
 }
 stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
 
+/// Returns whether a credential is a generated password that nobody has changed.
+fn is_imported(image: &MetadataImage, mechanism: i8, salt: &[u8]) -> bool {
+    let marker = (mechanism, marker_name(salt));
+    image.scram.credentials.contains_key(&marker)
+}
+
 impl MetadataBackup {
+    /// Returns whether a backup of `image` leaves out a password that a restore cannot import.
+    pub fn withholds_users(store: &Store, image: &MetadataImage) -> bool {
+        let mut credentials = image.scram.credentials.iter();
+        !store.is_encrypted()
+            && credentials.any(|((mechanism, name), it)| {
+                !is_marker(name) && !is_imported(image, *mechanism, &it.salt)
+            })
+    }
+
     /// Builds a backup of `image`, without secrets unless `store` is encrypted.
     pub fn from_image(
         store: &Store,
@@ -85,10 +100,7 @@ impl MetadataBackup {
                 // are kept, so that changed passwords stay invalid.
                 MetadataRecord::UserScramCredential(user)
                     if markers_in_use.contains(&user.name)
-                        || image
-                            .scram
-                            .credentials
-                            .contains_key(&(user.mechanism, marker_name(&user.salt))) =>
+                        || is_imported(image, user.mechanism, &user.salt) =>
                 {
                     continue;
                 }

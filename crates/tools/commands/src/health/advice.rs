@@ -8,6 +8,7 @@ use ottla_cli::suggestion::{Suggestions, with_ottla_names};
 pub fn complete_advice(advice: &str, connection: &str) -> (String, Vec<String>) {
     let suggestions = Suggestions {
         cluster: connection.to_owned(),
+        connect: connection.to_owned(),
         ..Suggestions::default()
     };
 

@@ -17,7 +17,7 @@ use super::report::{AffectedItems, BALANCE_CHECK, Check, Status};
 const REBALANCE_HINT: &str =
     "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
 const BALANCER_HINT: &str =
-    "'ottla cluster balancer status' says when the balancer mends that, or why not";
+    "'ottla cluster balancer status' says when the balancer will fix that, or why not";
 const LEADERS_ONLY_HINT: &str =
     "run 'ottla cluster rebalance --leaders-only', which copies nothing";
 /// A smaller imbalance of bytes is not worth an operator's attention.
@@ -61,7 +61,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
                 .for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
         }
     }
-    check.summary = "no move would make it much more even".to_owned();
+    check.summary = "the load is spread evenly enough".to_owned();
     Some(check)
 }
 
@@ -264,7 +264,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
                 continue;
             }
             items.add(format_args!(
-                "{} ({})",
+                "{} (has {})",
                 share.broker,
                 if measure == LoadMetric::Bytes {
                     HumanBytes(load).to_string()
@@ -293,7 +293,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             Status::Warning,
             kind,
             items,
-            &format!("far from the mean of {mean}"),
+            &format!("with much more or less than the average of {mean}"),
             if copies_nothing {
                 LEADERS_ONLY_HINT
             } else {
@@ -315,7 +315,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         (
             "directorySkew",
             lopsided,
-            "with a directory that fills beside an emptier one",
+            "with one log directory much fuller than another",
         ),
     ] {
         let mut items = AffectedItems::new("broker");

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_tiered_storage::report::{PartitionReport, Unrestorable};
+use ottla_wire::internal::notices::USERS_NOT_BACKED_UP;
 
 use super::facts::{Broker, Snapshot, Upload};
 use super::report::{AffectedItems, Check, Status};
@@ -55,7 +56,11 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
         facts,
         |it| it.problem.as_ref(),
         Status::Warning,
-        ["tieringFailing", "held up", advice],
+        [
+            "tieringFailing",
+            "failing to upload or delete segments",
+            advice,
+        ],
     );
     let advice = "look for an open transaction, a slow store, or a low \
                   remote.log.manager.copy.max.bytes.per.second";
@@ -68,6 +73,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     );
     let backup = check_backups(&mut check, facts);
     list_unrestorable_topics(&mut check, facts);
+    check.add_notices(facts, USERS_NOT_BACKED_UP, Status::Warning, true);
     for broker in facts.brokers.values() {
         if let Broker::Running { disks, .. } = broker {
             check.skip(disks.as_ref().err());

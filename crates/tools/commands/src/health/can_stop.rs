@@ -3,10 +3,28 @@
 //! Problems that stopping the node would not worsen are ignored, so a faulty node can be restarted.
 
 use ottla_admin_tools::counts::pluralize;
+use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::checks::require_leader;
-use super::facts::{Broker, Quorum, Snapshot};
+use super::facts::{Broker, DataGap, Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Report, Status};
+
+pub(super) enum Outage {
+    Offline,
+    BelowMinIsr,
+}
+
+/// Returns what happens to a partition that has only `left` replicas in sync.
+pub(super) fn outage<'a>(
+    topic: &'a Topic,
+    partition: &MetadataResponsePartition,
+    left: usize,
+) -> Result<Option<Outage>, &'a DataGap> {
+    if left == 0 {
+        return Ok(Some(Outage::Offline));
+    }
+    Ok((left < topic.effective_min_isr(partition)?).then_some(Outage::BelowMinIsr))
+}
 
 pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node)
@@ -53,11 +71,7 @@ fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     if left >= majority {
         check.summary = outcome;
     } else {
-        let is_lasting = voters
-            .iter()
-            .filter(|voter| voter.replica_id != node)
-            .count()
-            < majority;
+        let is_lasting = !leader.has_spare_voter() && voters.iter().any(|it| it.replica_id == node);
         let advice = if is_lasting {
             "waiting does not help; add controllers until there are three, or stop the node anyway \
              if the cluster may pause"
@@ -117,12 +131,12 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         }
         // If all other replicas are already in sync, waiting will not help.
         let is_whole = left + 1 == partition.replica_nodes.len();
-        let items = match topic.effective_min_isr(partition) {
-            _ if left == 0 && is_whole => &mut offline_anyway,
-            _ if left == 0 => &mut offline,
-            Ok(effective_min_isr) if left < effective_min_isr && is_whole => &mut below_anyway,
-            Ok(effective_min_isr) if left < effective_min_isr => &mut below,
-            Ok(_) => continue,
+        let items = match outage(topic, partition, left) {
+            Ok(Some(Outage::Offline)) if is_whole => &mut offline_anyway,
+            Ok(Some(Outage::Offline)) => &mut offline,
+            Ok(Some(Outage::BelowMinIsr)) if is_whole => &mut below_anyway,
+            Ok(Some(Outage::BelowMinIsr)) => &mut below,
+            Ok(None) => continue,
             Err(gap) => {
                 check.skip(Some(gap));
                 continue;

@@ -8,8 +8,8 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
 use ottla_log::internal::quarantine::QuarantineEntry;
-use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
-use ottla_wire::common::topic_name;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::notices::{CONFIG_OVERRIDDEN, MIN_ISR_IGNORED};
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
@@ -25,13 +25,12 @@ const QUARANTINE_PERCENT: i128 = 10;
 const QUARANTINE_DISK_PERCENT: i128 = 70;
 const EXPIRES_SOON_DAYS: i64 = 30;
 const DAY_MS: i64 = 86_400_000;
-/// Kafka's default replication factor for internal topics.
-const INTERNAL_REPLICAS: usize = 3;
 
 const RENEW_HINT: &str =
     "renew each; for those that ottla generated, see 'ottla certificates --help'";
 
 pub(super) fn check_cluster(facts: &Snapshot) -> Report {
+    let (internal_topics, redundancy) = super::redundancy::evaluate(facts);
     let mut checks = vec![
         check_nodes(facts),
         check_quorum(facts),
@@ -39,7 +38,7 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
         check_disks(facts),
         check_certificates(facts),
         check_transactions(facts),
-        check_internal_topics(facts),
+        internal_topics,
     ];
     if !facts.tiers.is_empty() || !facts.uploads.is_empty() || facts.unlisted_uploads.is_some() {
         checks.push(super::bucket::evaluate(facts));
@@ -49,10 +48,40 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     checks.extend(super::balance::evaluate(facts));
     checks.extend(check_quarantine(facts));
     checks.extend(check_share_groups(facts));
+    checks.extend(redundancy);
+    checks.extend(check_configs(facts));
+    checks.extend(check_connectors(facts));
+    add_effects_to_cause(&mut checks);
     Report {
         cluster_id: facts.cluster_id.clone(),
         node: None,
         checks,
+    }
+}
+
+/// Tells in the finding about brokers that are down what follows from that.
+fn add_effects_to_cause(checks: &mut [Check]) {
+    let (nodes, others) = checks.split_at_mut(1);
+    let Some(cause) = nodes[0].findings.first_mut() else {
+        return;
+    };
+
+    let mut effects = Vec::new();
+    for finding in others
+        .iter()
+        .flat_map(|check| &check.findings)
+        .filter(|it| it.is_effect)
+    {
+        let (effect, names) = finding.message.split_once(": ").unwrap_or_default();
+        if finding.kind == "offline" {
+            effects.push(format!("{effect} ({names})"));
+            cause.advice += &format!(". As for the offline partitions, {}", finding.advice);
+        } else {
+            effects.push(effect.to_owned());
+        }
+    }
+    if !effects.is_empty() {
+        cause.message += &format!(", which leaves {}", effects.join(" and "));
     }
 }
 
@@ -104,23 +133,27 @@ fn check_nodes(facts: &Snapshot) -> Check {
             Broker::Fenced => fenced.add(format_args!("{id}")),
         }
     }
-    check.list(
-        Status::Problem,
-        "brokerUnreachable",
-        silent,
-        "unreachable",
-        "start each, or check the network and its advertised.listeners",
-    );
+    let advice =
+        "start each, or check the network and its advertised.listeners; stop no other node";
+    check.name_brokers("brokerUnreachable", silent, "unreachable", advice);
     if let Some((id, _)) = facts
         .brokers
         .iter()
         .find(|(_, broker)| matches!(broker, Broker::Fenced))
     {
-        let advice = format!(
-            "start each, or read its log; if broker {id} is gone for good, run 'ottla cluster \
-             decommission --id {id}'"
+        // Decommissioning needs enough other brokers for all replicas.
+        let others = facts.brokers.len() - fenced.count;
+        let is_needed = facts
+            .partitions()
+            .any(|(_, it)| it.replica_nodes.contains(id) && it.replica_nodes.len() > others);
+        let mut advice = format!(
+            "start broker {id} or read its log, and stop no other node. If its machine is lost, \
+             start a new one with the same node.id"
         );
-        check.list(Status::Problem, "brokerFenced", fenced, "fenced", &advice);
+        if !is_needed {
+            advice += &format!(", or run 'ottla cluster decommission --id {id}'");
+        }
+        check.name_brokers("brokerFenced", fenced, "down", &advice);
     }
     check.skip(facts.unlisted_brokers.as_ref());
     check.summary = format!(
@@ -137,6 +170,7 @@ fn check_services(facts: &Snapshot) -> Check {
         state,
         ends,
         last_end,
+        ..
     } in &facts.services
     {
         let (ended_ms, cause) = last_end
@@ -186,6 +220,32 @@ fn check_services(facts: &Snapshot) -> Check {
     check
 }
 
+/// Returns `None` unless a stored config overrides a properties file.
+fn check_configs(facts: &Snapshot) -> Option<Check> {
+    let mut check = Check::new("configs");
+    check.add_notices(facts, MIN_ISR_IGNORED, Status::Warning, false);
+    // An administrator has stored the others, probably on purpose.
+    check.add_notices(facts, CONFIG_OVERRIDDEN, Status::Ok, true);
+    check.summary = "some settings in the properties files are overridden".to_owned();
+    (!check.findings.is_empty()).then_some(check)
+}
+
+/// Returns `None` unless a connector in a node's own worker has failed.
+fn check_connectors(facts: &Snapshot) -> Option<Check> {
+    let (mut check, mut failed) = (Check::new("connectors"), AffectedItems::new("connector"));
+    let running = facts
+        .services
+        .iter()
+        .filter(|it| it.state == State::Running);
+    for name in running.flat_map(|it| &it.failed).collect_set() {
+        failed.add(format_args!("{name}"));
+    }
+
+    let advice = "'ottla connect status' shows the error of each connector and task";
+    check.list(Status::Problem, "connectorFailed", failed, "failed", advice);
+    (!check.findings.is_empty()).then_some(check)
+}
+
 /// Returns `None` unless a share group cannot write to its dead letter queue.
 fn check_share_groups(facts: &Snapshot) -> Option<Check> {
     let blocked: BTreeMap<&String, &String> = facts
@@ -232,8 +292,22 @@ fn check_quorum(facts: &Snapshot) -> Check {
         return check;
     };
     let (mut silent, mut lagging) = (AffectedItems::new("voter"), AffectedItems::new("voter"));
+    let mut are_all_down = true;
     for voter in &leader.log.current_voters {
         let id = voter.replica_id;
+        let mut observers = leader.log.observers.iter();
+        if leader.is_silent(voter)
+            && observers.any(|it| it.replica_id == id && !leader.is_silent(it))
+        {
+            let message =
+                format!("node {id} runs but cannot vote, because its metadata disk is new");
+            let advice = "restart it with controller.quorum.auto.join.enable=true, or remove the \
+                          old voter and add the new one; see 'ottla metadata-quorum --help'";
+            check.fail("voterReplaced", message, advice);
+            continue;
+        }
+
+        are_all_down &= !leader.is_silent(voter) || facts.is_down(id);
         if voter.last_fetch_timestamp < 0 {
             silent.add(format_args!("{id} (since the election)"));
         } else if leader.is_silent(voter) {
@@ -257,6 +331,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
         leader.majority()
     );
     check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
+    check.mark_effect("voterSilent", are_all_down);
     check.list(
         Status::Problem,
         "voterLagging",
@@ -310,6 +385,9 @@ fn check_partitions(facts: &Snapshot) -> Check {
         brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
     }
     let advice = offline_advice(facts, &missing[0]);
+    let are_down = missing
+        .each_ref()
+        .map(|ids| !ids.is_empty() && ids.iter().all(|id| facts.is_down(*id)));
     let [_, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
     check.list(Status::Problem, "offline", offline, "offline", &advice);
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
@@ -328,6 +406,12 @@ fn check_partitions(facts: &Snapshot) -> Check {
         "under-replicated",
         &advice,
     );
+    for (kind, is_effect) in ["offline", "underMinIsr", "underReplicated"]
+        .into_iter()
+        .zip(are_down)
+    {
+        check.mark_effect(kind, is_effect);
+    }
     let moves = if moving > 0 {
         format!(", {moving} being moved")
     } else {
@@ -491,7 +575,9 @@ fn check_disks(facts: &Snapshot) -> Check {
             let advice = "test that disk; 'ottla cluster scrub' looks for more damage";
             check.warn(
                 "damageFound",
-                format!("broker {id} has met damage within a day ({counts}): {latest}"),
+                format!(
+                    "broker {id} has found corrupt data within the last day ({counts}): {latest}"
+                ),
                 advice,
             );
         }
@@ -691,48 +777,5 @@ fn check_transactions(facts: &Snapshot) -> Check {
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_hanging.as_ref());
     check.summary = "none hangs".to_owned();
-    check
-}
-
-fn check_internal_topics(facts: &Snapshot) -> Check {
-    let mut check = Check::new("internal topics");
-    let wanted = facts.brokers.len().min(INTERNAL_REPLICAS);
-    let (mut total, mut few, mut topics) = (0, AffectedItems::new("topic"), String::new());
-    for topic in facts.topics.iter().filter(|topic| {
-        topic_name::is_internal(&topic.name)
-            || [METADATA_TOPIC, OWNER_TOPIC].contains(&topic.name.as_str())
-    }) {
-        total += 1;
-        if let Some(least) = topic
-            .partitions
-            .iter()
-            .map(|partition| partition.replica_nodes.len())
-            .min()
-            .filter(|least| *least < wanted)
-        {
-            few.add(format_args!("{} ({least})", topic.name));
-            topics += &format!(" --topic {}", topic.name);
-        }
-    }
-    let advice = format!(
-        "add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} \
-         --execute'"
-    );
-    check.list(
-        Status::Warning,
-        "tooFewReplicas",
-        few,
-        &format!("with fewer than {wanted} replicas"),
-        &advice,
-    );
-    check.skip(facts.unlisted_topics.as_ref());
-    check.summary = match total {
-        0 => "none exists yet".to_owned(),
-        _ => format!(
-            "{} with at least {}",
-            pluralize(total, "topic"),
-            pluralize(wanted, "replica")
-        ),
-    };
     check
 }

@@ -7,6 +7,7 @@ use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::notices::Notice;
 use ottla_wire::internal::service_report::ServiceReport;
 use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
@@ -32,6 +33,8 @@ pub(super) struct Snapshot {
     pub(super) quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
     /// The services started by `ottla serve --with`, deduplicated across `--nodes`.
     pub(super) services: BTreeSet<ServiceReport>,
+    /// What the brokers have found themselves. Apache Kafka reports nothing.
+    pub(super) notices: BTreeSet<Notice>,
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
     /// Why `topics` may be incomplete.
@@ -76,6 +79,10 @@ impl Snapshot {
 
     pub(super) fn is_responding(&self, broker: i32) -> bool {
         matches!(self.brokers.get(&broker), Some(Broker::Running { .. }))
+    }
+
+    pub(super) fn is_down(&self, broker: i32) -> bool {
+        self.brokers.contains_key(&broker) && !self.is_responding(broker)
     }
 
     pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
@@ -209,6 +216,11 @@ impl Quorum {
 impl LeaderView {
     pub(super) fn majority(&self) -> usize {
         self.log.current_voters.len() / 2 + 1
+    }
+
+    /// Returns whether the other voters are a majority if one stops.
+    pub(super) fn has_spare_voter(&self) -> bool {
+        self.log.current_voters.len() > self.majority()
     }
 
     pub(super) fn is_silent(&self, voter: &ReplicaState) -> bool {

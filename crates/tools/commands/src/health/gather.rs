@@ -23,6 +23,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::notices::{self, Notice};
 use ottla_wire::internal::service_report::{self, ServiceReport};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -123,6 +124,7 @@ pub(super) async fn collect_snapshot(
         damage,
         quarantine,
         services,
+        notices,
         tiers,
         sizes,
     } = visits;
@@ -188,6 +190,7 @@ pub(super) async fn collect_snapshot(
         damage,
         quarantine,
         services,
+        notices,
         quorum,
         topics: topics.collect(),
         unlisted_topics,
@@ -334,6 +337,7 @@ struct DiskContents {
     damage: DamageReport,
     quarantine: Vec<ReportedEntry>,
     services: Vec<ServiceReport>,
+    notices: Vec<Notice>,
     tiers: Option<TierReport>,
     sizes: BTreeMap<TopicPartition, i64>,
 }
@@ -347,6 +351,7 @@ struct BrokerProbes {
     damage: BTreeMap<i32, DamageReport>,
     quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
     services: BTreeSet<ServiceReport>,
+    notices: BTreeSet<Notice>,
     tiers: BTreeMap<i32, TierReport>,
     sizes: BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
 }
@@ -366,6 +371,7 @@ impl BrokerProbes {
                     self.damage.insert(id, stored.damage);
                     self.quarantine.insert(id, stored.quarantine);
                     self.services.extend(stored.services);
+                    self.notices.extend(stored.notices);
                     self.tiers.extend(stored.tiers.map(|report| (id, report)));
                     self.sizes.insert(id, stored.sizes);
                     broker
@@ -452,6 +458,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     stored.quarantine =
         ReportedEntry::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
+    stored.notices = notices::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
     // Before version 3, a denied request returns an empty list without an error code.
     let is_refused = response.error_code == 0 && response.results.is_empty();

@@ -7,7 +7,7 @@ use ottla_cli::exit::excerpt;
 use serde_json::{Value, json};
 
 use super::advice::complete_advice;
-use super::facts::DataGap;
+use super::facts::{DataGap, Snapshot};
 
 const MAX_ITEMS: usize = 100;
 
@@ -144,6 +144,8 @@ pub(super) struct Finding {
     /// The commands that `advice` quotes.
     pub(super) commands: Vec<String>,
     pub(super) items: AffectedItems,
+    /// Whether brokers that are down explain it, so that only JSON lists it separately.
+    pub(super) is_effect: bool,
     /// Whether the problem would persist with all nodes up and all replicas in sync.
     is_lasting: bool,
     /// Whether the finding leaves the exit code alone, even with `--fail-on-warning`.
@@ -202,6 +204,47 @@ impl Check {
                 items,
                 ..Finding::new(severity, kind, message, advice)
             });
+        }
+    }
+
+    /// Adds a problem such as "brokers 1, 2 are down", unless there are no brokers.
+    pub(super) fn name_brokers(
+        &mut self,
+        kind: &'static str,
+        items: AffectedItems,
+        state: &str,
+        advice: &str,
+    ) {
+        let message = match items.count {
+            0 => return,
+            1 => format!("broker {items} is {state}"),
+            _ => format!("brokers {items} are {state}"),
+        };
+        self.findings.push(Finding {
+            items,
+            ..Finding::new(Status::Problem, kind, message, advice)
+        });
+    }
+
+    /// Adds the brokers' own findings of this kind.
+    pub(super) fn add_notices(
+        &mut self,
+        facts: &Snapshot,
+        kind: &'static str,
+        severity: Status,
+        is_advisory: bool,
+    ) {
+        for [_, message, advice] in facts.notices.iter().filter(|it| it[0] == kind) {
+            self.findings.push(Finding {
+                is_advisory,
+                ..Finding::new(severity, kind, message.clone(), advice)
+            });
+        }
+    }
+
+    pub(super) fn mark_effect(&mut self, kind: &str, is_effect: bool) {
+        for finding in self.findings.iter_mut().filter(|it| it.kind == kind) {
+            finding.is_effect = is_effect;
         }
     }
 
@@ -271,6 +314,7 @@ impl Finding {
             advice,
             commands: Vec::new(),
             items,
+            is_effect: false,
             is_lasting: false,
             is_advisory: false,
         }
@@ -282,6 +326,7 @@ impl Finding {
             "severity": self.severity.name(),
             "message": self.message,
             "advice": self.advice,
+            "isEffect": self.is_effect,
             "endsWait": self.is_lasting,
             "count": self.items.count,
             "items": self.items.first,

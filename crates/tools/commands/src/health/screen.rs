@@ -110,11 +110,15 @@ fn add_check(
 ) {
     // The status is `None` for advice lines.
     let mut texts: Vec<(Option<Status>, String)> = Vec::new();
-    for (number, finding) in check.findings.iter().enumerate().take(detail.entries) {
+    let causes = check.findings.iter().filter(|finding| !finding.is_effect);
+    for (number, finding) in causes.enumerate().take(detail.entries) {
         texts.push((Some(finding.severity), finding.message.clone()));
         if number < detail.advised {
             texts.push((None, format!("→ {}", finding.advice)));
         }
+    }
+    if texts.is_empty() && !check.findings.is_empty() {
+        texts.push((Some(check.status()), "see nodes".to_owned()));
     }
     for gap in check
         .gaps

@@ -116,6 +116,7 @@ fn healthy_snapshot() -> Snapshot {
         damage: Default::default(),
         quarantine: Default::default(),
         services: Default::default(),
+        notices: Default::default(),
         quorum: quorum(vec![
             voter(1, 100, 0, 0),
             voter(2, 100, 400, 400),
@@ -165,7 +166,8 @@ fn a_healthy_cluster_has_a_line_for_each_check() {
             "certificates     n/a      not checked, because this listener has no TLS",
             "transactions     ok       none hangs",
             "internal topics  ok       none exists yet",
-            "balance          ok       no move would make it much more even",
+            "balance          ok       the load is spread evenly enough",
+            "redundancy       ok       any one node can fail",
         ]
     );
 }
@@ -188,7 +190,8 @@ fn a_partition_counts_once_under_its_worst_state() {
         [
             "1 partition offline: t-0",
             "1 partition below min.insync.replicas: t-1",
-            "1 partition under-replicated: t-2"
+            "1 partition under-replicated: t-2",
+            "1 topic would be unavailable if one broker failed: t (1 replica)"
         ]
     );
 }
@@ -300,9 +303,10 @@ fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
         assert_eq!(
             checks::check_cluster(&facts)
                 .checks
-                .last()
-                .map(|it| (it.name, it.status())),
-            Some(("quarantine", status))
+                .iter()
+                .find(|it| it.name == "quarantine")
+                .map(|it| it.status()),
+            Some(status)
         );
     }
 }
@@ -387,18 +391,138 @@ fn a_certificate_that_brokers_share_is_named_once() {
 }
 
 #[test]
-fn internal_topics_need_no_more_replicas_than_there_are_brokers() {
+fn topics_that_cannot_lose_a_broker_are_named_with_their_fix() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![
-        topic("__consumer_offsets", &[(&[1], &[1])]),
-        topic("t", &[(&[1], &[1])]),
+        topic("_schemas", &[(&[1, 2], &[1, 2])]),
+        topic("single", &[(&[3], &[3])]),
+        Topic {
+            min_isr: Ok(1),
+            ..topic("pair", &[(&[2, 3], &[2, 3])])
+        },
+        Topic {
+            min_isr: Ok(3),
+            ..topic("strict", &[(ALL_NODES, ALL_NODES)])
+        },
     ];
+
+    let mut report = checks::check_cluster(&facts);
+    report.complete_advice("");
+
     assert_eq!(
-        messages(&checks::check_cluster(&facts)),
-        ["1 topic with fewer than 3 replicas: __consumer_offsets (1)"]
+        messages(&report),
+        [
+            "1 topic would be unavailable if one broker failed: _schemas (2 replicas)",
+            "1 topic would be unavailable if one broker failed: single (1 replica)",
+            "1 topic would reject writes with acks=all if one broker failed: strict (3 replicas)",
+        ]
     );
-    facts.brokers.retain(|id, _| *id == 1);
-    assert_eq!(checks::check_cluster(&facts).status(), Status::Ok);
+    assert_eq!(report.checks[6].name, "internal topics");
+    assert_eq!(
+        report.checks[6].findings[0].commands,
+        ["ottla reassign-partitions --topic _schemas --replication-factor 3 --execute"]
+    );
+    assert_eq!(
+        (report.status(), report.is_final()),
+        (Status::Warning, false)
+    );
+}
+
+#[test]
+fn redundancy_warns_exactly_if_some_node_of_several_cannot_stop() {
+    for (voters, brokers) in [(1, 1), (1, 3), (2, 3), (3, 1), (3, 2), (3, 3), (4, 4)] {
+        for (replicas, min_isr) in [(1, 1), (1, 2), (2, 1), (2, 2), (3, 2), (3, 3)] {
+            let ids: Vec<i32> = (1..=brokers).take(replicas).collect();
+            let facts = Snapshot {
+                brokers: (1..=brokers)
+                    .map(|id| (id, with_disks(Ok(Vec::new()))))
+                    .collect(),
+                quorum: quorum((1..=voters).map(|id| voter(id, 100, 0, 0)).collect()),
+                topics: vec![Topic {
+                    min_isr: Ok(min_isr),
+                    ..topic("t", &[(&ids[..], &ids[..])])
+                }],
+                ..healthy_snapshot()
+            };
+            let nodes = i32::max(voters, brokers);
+            let can_all_stop =
+                (1..=nodes).all(|node| can_stop::evaluate(&facts, node).status() == Status::Ok);
+
+            let (_, check) = super::redundancy::evaluate(&facts);
+
+            let expected = if can_all_stop {
+                Status::Ok
+            } else {
+                Status::Warning
+            };
+            assert_eq!(
+                check.map(|check| check.status()),
+                (nodes > 1).then_some(expected),
+                "{voters} voters, {brokers} brokers, {replicas} replicas, {min_isr} in sync"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_dead_machine_is_one_finding_with_advice_that_can_be_followed() {
+    let mut facts = healthy_snapshot();
+    facts.brokers.insert(3, Broker::Fenced);
+    facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2])])];
+    facts.quorum = quorum(vec![
+        voter(1, 100, 0, 0),
+        voter(2, 100, 0, 0),
+        voter(3, 100, 9_000, 9_000),
+    ]);
+
+    let report = checks::check_cluster(&facts);
+    let lines = screen::lines(&report, None, false);
+    assert_eq!(
+        lines[2],
+        "nodes            problem  broker 3 is down, which leaves 1 voter silent and 1 partition \
+         under-replicated"
+    );
+    assert!(!lines[3].contains("decommission"), "{lines:#?}");
+    assert_eq!(
+        lines[4..6],
+        [
+            "quorum           problem  see nodes",
+            "partitions       problem  see nodes"
+        ]
+    );
+    assert_eq!(
+        kinds(&report),
+        ["brokerFenced", "voterSilent", "underReplicated"]
+    );
+
+    facts.brokers.insert(4, with_disks(Ok(Vec::new())));
+    assert!(
+        checks::check_cluster(&facts).checks[0].findings[0]
+            .advice
+            .contains("decommission --id 3")
+    );
+
+    // Broker 2 runs, so the outage does not explain its lag.
+    facts.topics = vec![topic("t", &[(ALL_NODES, &[1])])];
+    assert!(!checks::check_cluster(&facts).checks[2].findings[0].is_effect);
+}
+
+#[test]
+fn a_voter_that_runs_as_an_observer_is_not_to_be_started() {
+    let mut facts = healthy_snapshot();
+    for (observed_ago_ms, kind) in [(100, "voterReplaced"), (9_000, "voterSilent")] {
+        facts.quorum = Quorum::from_response(PartitionData {
+            leader_id: 1,
+            current_voters: vec![
+                voter(1, 100, 0, 0),
+                voter(2, 100, 0, 0),
+                voter(3, 100, 9_000, 9_000),
+            ],
+            observers: vec![voter(3, 100, observed_ago_ms, observed_ago_ms)],
+            ..Default::default()
+        });
+        assert_eq!(kinds(&checks::check_cluster(&facts)), [kind]);
+    }
 }
 
 #[test]
@@ -667,7 +791,10 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
     let mut report = checks::check_cluster(&facts);
     assert_eq!(
         messages(&report),
-        ["3 brokers far from the mean of 2 leaders: 1 (6), 2 (0), 3 (0)"]
+        [
+            "3 brokers with much more or less than the average of 2 leaders: 1 (has 6), 2 (has 0), \
+             3 (has 0)"
+        ]
     );
     report.complete_advice(" --bootstrap-server kafka:9092");
     let screen = screen::lines(&report, Some(80), false).join("\n");
@@ -688,7 +815,7 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
         messages(&checks::check_cluster(&facts)),
         [
             "at the limit",
-            "1 broker far from the mean of 1 leader: 1 (3)"
+            "1 broker with much more or less than the average of 1 leader: 1 (has 3)"
         ]
     );
     facts.balancer.take();
@@ -697,6 +824,7 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
         "t",
         &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])],
     )];
+    facts.topics[0].min_isr = Ok(1);
     facts.racks = [(1, "a"), (2, "a"), (3, "b")]
         .map(|(id, rack)| (id, rack.to_owned()))
         .into();
@@ -722,17 +850,18 @@ fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
             with_disks(Ok(vec![disk_with_partitions(0, 0..i32::from(id == 1))])),
         )
     }));
-    assert_eq!(checks::check_cluster(&facts).status(), Status::Ok);
+    assert_eq!(kinds(&checks::check_cluster(&facts)), ["tooFewReplicas"]);
     facts.topics = vec![topic("t", &[on_first; 6])];
     facts
         .brokers
         .insert(1, with_disks(Ok(vec![disk_with_partitions(0, 0..6)])));
     assert_eq!(
         kinds(&checks::check_cluster(&facts)),
-        ["leaderSkew", "byteSkew"]
+        ["leaderSkew", "byteSkew", "tooFewReplicas"]
     );
 
     facts.brokers.retain(|id, _| *id == 1);
+    facts.quorum = quorum(vec![voter(1, 100, 0, 0)]);
     assert_eq!(
         checks::check_cluster(&facts).checks.len(),
         7,
@@ -747,7 +876,7 @@ fn bytes_and_directories_are_skewed_only_if_a_move_would_help() {
     );
     assert_eq!(
         messages(&checks::check_cluster(&facts)),
-        ["1 broker with a directory that fills beside an emptier one: 1"]
+        ["1 broker with one log directory much fuller than another: 1"]
     );
 }
 

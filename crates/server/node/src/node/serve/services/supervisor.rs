@@ -239,6 +239,7 @@ impl Supervisor {
             }
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
+                Some(Report::FailedConnectors(names)) => service_states::set_failed(name, &names),
                 Some(Report::Ready(ready)) => {
                     keep_address(context, &ready);
                     self.ready_at = Some(Instant::now());

@@ -1,0 +1,33 @@
+//! Findings for `ottla health` that only a broker can make. They are JSON in a tagged field of the
+//! DescribeLogDirs response, added only if the client requests the damage report.
+
+use serde_json::json;
+
+use super::codec::{TaggedField, TaggedFields};
+
+/// The tagged field number, following the quarantine report's tag.
+const TAG: u32 = 10_004;
+
+/// A stored `min.insync.replicas` is lower than the one in the properties file.
+pub const MIN_ISR_IGNORED: &str = "minIsrOverridden";
+pub const CONFIG_OVERRIDDEN: &str = "configOverridden";
+pub const USERS_NOT_BACKED_UP: &str = "usersNotBackedUp";
+
+/// The kind, the message and the advice.
+pub type Notice = [String; 3];
+
+pub fn add_to(fields: &mut TaggedFields, notices: &[Notice]) {
+    if !notices.is_empty() {
+        fields.push(TaggedField {
+            tag: TAG,
+            data: json!(notices).to_string().into(),
+        });
+    }
+}
+
+pub fn from_fields(fields: &TaggedFields) -> Vec<Notice> {
+    let field = fields.as_slice().iter().find(|field| field.tag == TAG);
+    field
+        .and_then(|field| serde_json::from_slice(&field.data).ok())
+        .unwrap_or_default()
+}

@@ -1,0 +1,122 @@
+//! Checks whether any one node can fail, by the rules of `can_stop`.
+//!
+//! It assumes that all replicas are in sync, because other checks report those that are not. Then
+//! it makes no difference which replica stops, so one pass over the partitions covers all nodes.
+
+use std::collections::BTreeSet;
+
+use ottla_admin_tools::counts::pluralize;
+use ottla_wire::internal::Collect;
+use ottla_wire::internal::topic_owner::TopicOwner;
+
+use super::can_stop::outage;
+use super::facts::{Quorum, Snapshot};
+use super::report::{AffectedItems, Check, Status};
+
+/// Kafka's default replication factor for internal topics.
+const USUAL_REPLICAS: usize = 3;
+const MAX_TOPICS_IN_COMMAND: usize = 20;
+
+/// Returns the check of the brokers' and services' topics, and unless the cluster is a single
+/// node, the check of the quorum and all other topics.
+pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
+    let names: BTreeSet<&str> = facts.topics.iter().map(|it| it.name.as_str()).collect_set();
+    let is_internal =
+        |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
+
+    let mut internal = check_topics(facts, "internal topics", &is_internal);
+    internal.summary = match names.iter().filter(|name| is_internal(name)).count() {
+        0 => "none exists yet".to_owned(),
+        count if facts.brokers.len() < 2 => {
+            format!("{} on the only broker", pluralize(count, "topic"))
+        }
+        count => format!("{} with a replica to spare", pluralize(count, "topic")),
+    };
+
+    let mut check = check_topics(facts, "redundancy", &|topic| !is_internal(topic));
+    check.summary = "any one node can fail".to_owned();
+    let mut nodes: BTreeSet<i32> = facts.brokers.keys().copied().collect_set();
+    if let Quorum::Led(leader) = &facts.quorum {
+        let voters = &leader.log.current_voters;
+        nodes.extend(voters.iter().map(|voter| voter.replica_id));
+        if !leader.has_spare_voter() {
+            let message = format!(
+                "the quorum stops if a controller fails, because it has only {}",
+                pluralize(voters.len(), "voter")
+            );
+            check.warn(
+                "tooFewVoters",
+                message,
+                "add controllers until there are three",
+            );
+        }
+    }
+    if facts.brokers.len() < 2 {
+        let message = "all topics go offline if the only broker fails".to_owned();
+        check.warn("singleBroker", message, "add brokers until there are three");
+    }
+
+    // What other checks report, or cannot know, must not be contradicted here.
+    let is_unknown = facts.topics.iter().any(|topic| topic.min_isr.is_err());
+    let is_degraded = facts
+        .partitions()
+        .any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len());
+    let has_all_voters = matches!(&facts.quorum, Quorum::Led(leader) if !leader.log.current_voters.iter().any(|it| leader.is_silent(it)));
+    if is_unknown || is_degraded || !has_all_voters || !internal.findings.is_empty() {
+        check.applies = false;
+        check.summary = "not confirmed; see the other checks".to_owned();
+    }
+    if is_unknown {
+        check.summary = "not checked, because min.insync.replicas is unknown".to_owned();
+    }
+    (internal, (nodes.len() > 1).then_some(check))
+}
+
+fn check_topics(facts: &Snapshot, name: &'static str, includes: &dyn Fn(&str) -> bool) -> Check {
+    let mut check = Check::new(name);
+    let wanted = facts.brokers.len().min(USUAL_REPLICAS);
+    let [mut few, mut strict] = ["topic"; 2].map(AffectedItems::new);
+    let mut topics = String::new();
+
+    for topic in facts
+        .topics
+        .iter()
+        .filter(|it| wanted > 1 && includes(&it.name))
+    {
+        let fragile = topic.partitions.iter().filter_map(|partition| {
+            let replicas = partition.replica_nodes.len();
+            outage(topic, partition, replicas.checked_sub(1)?)
+                .ok()?
+                .map(|_| replicas)
+        });
+        let Some(replicas) = fragile.min() else {
+            continue;
+        };
+        if replicas < wanted && few.count < MAX_TOPICS_IN_COMMAND {
+            topics += &format!(" --topic {}", topic.name);
+        }
+        let items = if replicas < wanted {
+            &mut few
+        } else {
+            &mut strict
+        };
+        items.add(format_args!(
+            "{} ({})",
+            topic.name,
+            pluralize(replicas, "replica")
+        ));
+    }
+
+    let advice = format!(
+        "add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} \
+         --execute', and set default.replication.factor={wanted} for new topics"
+    );
+    let state = "would be unavailable if one broker failed";
+    check.list(Status::Warning, "tooFewReplicas", few, state, &advice);
+    let advice =
+        "set min.insync.replicas below the number of replicas, or add brokers and replicas";
+    let state = "would reject writes with acks=all if one broker failed";
+    check.list(Status::Warning, "minIsrTooHigh", strict, state, advice);
+    check.skip(facts.unlisted_topics.as_ref());
+    check
+}
