@@ -361,7 +361,7 @@ fn a_client_file_reaches_every_service_although_its_first_instance_is_dead() {
         broker = team.addresses[0]
     ));
 
-    team.ok("find . -name profiles.json -delete");
+    team.ok("find . -name profiles.json -delete; ottla profile create bob --command-config bob");
 
     // Earlier releases read the first line, which has one URL.
     let lines = format!("ottla.sql.url=https://{dead}\n#! ottla.sql.url=https://{dead},https://");
@@ -369,10 +369,14 @@ fn a_client_file_reaches_every_service_although_its_first_instance_is_dead() {
 
     let bob = |command: &str| team.ok(&format!("{command} --command-config bob"));
     team.ok(r#"echo '{"type": "record", "name": "O", "fields": [{"name": "n", "type": "int"}]}' > o.avsc"#);
-    bob(r#"echo '{"n": 7}' | ottla produce shop-avro --create --value-schema o.avsc"#);
+    let profile = |command: &str| team.ok(&format!("{command} --profile bob"));
+    profile(r#"echo '{"n": 7}' | ottla produce shop-avro --create --value-schema o.avsc"#);
+    // A script that passes the file reads and writes the same bytes as without the file's services.
+    bob(r#"echo '{"n": 7}' | ottla produce shop-bare --create --value-schema o.avsc"#);
+    assert!(bob("ottla consume shop-avro --from-beginning --exit-at-end").starts_with('\0'));
     assert_eq!(bob("ottla schemas list"), "shop-avro-value\n");
-    bob(r#"ottla sql "CREATE STREAM s WITH (KAFKA_TOPIC='shop-avro', VALUE_FORMAT='AVRO')""#);
-    assert!(bob("ottla sql 'SHOW STREAMS'").contains("shop-avro"));
+    profile(r#"ottla sql "CREATE STREAM s WITH (KAFKA_TOPIC='shop-avro', VALUE_FORMAT='AVRO')""#);
+    assert!(profile("ottla sql 'SHOW STREAMS'").contains("shop-avro"));
     assert!(bob("ottla connect plugins").contains("FileStream"));
 
     bob(r#"echo '{"item": "lamp"}' | ottla produce shop-json --create"#);
@@ -406,7 +410,8 @@ fn a_stored_query_pauses_while_its_owner_lacks_access_and_loses_no_record() {
     team.ok(r#"
         ottla topics create pay
         ottla acls allow alice read topic pay
-        ottla sql --command-config alice.properties "
+        ottla profile create owner --command-config alice.properties
+        ottla sql --profile owner "
             CREATE STREAM pay (n INT) WITH (KAFKA_TOPIC='pay', VALUE_FORMAT='JSON');
             CREATE STREAM copied WITH (KAFKA_TOPIC='shop-copy') AS SELECT n FROM pay;""#);
     let queries = |team: &Team| team.ok("ottla sql 'SHOW QUERIES EXTENDED' --output json");

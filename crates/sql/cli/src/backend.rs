@@ -35,7 +35,8 @@ impl Backend {
         url: Option<&str>,
         names_brokers: bool,
     ) -> anyhow::Result<Backend> {
-        // The server of a profile or client file counts as auto-detected, like the local one.
+        // A profile's server counts as auto-detected, like the local one. A client file selects its
+        // brokers, but has the credentials for a server that is named beside it.
         let service = ottla_cli::profile::service(session, options, "sql")
             .ok()
             .flatten();
@@ -43,7 +44,7 @@ impl Backend {
         let of_profile = service.map(|service| service.url);
         let is_given = |flag: &str| match flag {
             "profile" if of_profile.is_some() => false,
-            "command-config" if is_of_file => false,
+            "command-config" if is_of_file && url.is_some() => false,
             _ => options.has(flag),
         };
         let [remote, direct] =
@@ -59,7 +60,7 @@ impl Backend {
         let url = url
             .or(session
                 .variable("KSQL_URL")
-                .filter(|url| !url.is_empty() && !options.has("profile") && !is_of_file))
+                .filter(|url| !url.is_empty() && !options.has("profile")))
             .map(str::to_owned);
         if direct.is_none()
             && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers)

@@ -89,11 +89,17 @@ pub fn find(
         .as_ref()
         .and_then(|profile| ProfileService::of_profile(profile, "schema-registry"));
 
-    // Kafka's tools skip these URLs, so they must not change what a `kafka-*` tool prints or sends.
-    let of_file = ProfileService::from_properties(&given, "schema-registry")
-        .filter(|_| !session.compat() && !session.program().starts_with("kafka-"));
+    // Kafka's tools skip these URLs, so they must not change the records that a script reads or
+    // writes.
+    let uses_file = match session.program() {
+        "ottla produce" => false,
+        "ottla consume" => session.terminals.stdout,
+        program => !program.starts_with("kafka-"),
+    };
+    let of_file =
+        ProfileService::from_properties(&given, "schema-registry").filter(|_| !session.compat());
     let is_named = given.contains_key(URL) || variable(URL_ENV_VAR).is_some();
-    if !is_named && let Some(service) = &of_file {
+    if let Some(service) = of_file.as_ref().filter(|_| !is_named && uses_file) {
         given.insert(URL.to_owned(), service.url.clone());
         profile = None;
     }
