@@ -166,6 +166,9 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     if dry_run && session.compat() {
         return print_added(session, &controller, true);
     }
+    if !session.compat() {
+        choose_credentials(session, options, &controller, &mut properties)?;
+    }
     // Most of these are controller properties, so do not warn about unknown client properties.
     let config = connect::admin_builder(session, options, properties)?
         .build()
@@ -186,6 +189,64 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
         }
         print_added(session, &controller, dry_run)
     })
+}
+
+/// Adapts the security settings of a node's file, which are for its listeners, to a client.
+///
+/// A controller is reached as the node itself reaches it. Otherwise a profile's settings apply,
+/// without a mix of both. A file or `-X` with `security.protocol` is meant for a client already.
+fn choose_credentials(
+    session: &Session,
+    options: &Options,
+    controller: &Controller,
+    properties: &mut BTreeMap<String, String>,
+) -> anyhow::Result<()> {
+    const PROTOCOL: &str = "security.protocol";
+    if properties.contains_key(PROTOCOL) || options.client_properties()?.contains_key(PROTOCOL) {
+        return Ok(());
+    }
+
+    if options.has("bootstrap-controller")
+        && options.profile().is_none()
+        && let Some(listener) = controller.listeners.first()
+        && let Some(protocol) = listener_protocol(properties, &listener.name)
+    {
+        let mechanism = properties
+            .get("sasl.mechanism.controller.protocol")
+            .cloned();
+        let prefix = format!("listener.name.{}.", listener.name.to_lowercase());
+        let of_mechanism = mechanism.iter().map(|name| format!("{prefix}{name}."));
+        for prefix in [prefix.clone()].into_iter().chain(of_mechanism) {
+            for (key, value) in properties.clone() {
+                if let Some(short) = key.strip_prefix(&prefix.to_lowercase()) {
+                    properties.insert(short.to_owned(), value);
+                }
+            }
+        }
+        properties.extend(mechanism.map(|name| ("sasl.mechanism".to_owned(), name)));
+        properties.insert(PROTOCOL.to_owned(), protocol);
+        return Ok(());
+    }
+
+    let is_security = |key: &String| key.starts_with("ssl.") || key.starts_with("sasl.");
+    let choose_profile = connect::profile(session)?;
+    let env_servers = connect::env_servers_unless_compat(session);
+    // An invalid profile is reported when the client is built.
+    if choose_profile(options.value("bootstrap-server")?, env_servers.as_deref())
+        .is_ok_and(|profile| profile.properties.keys().any(is_security))
+    {
+        properties.retain(|key, _| !is_security(key));
+    }
+    Ok(())
+}
+
+fn listener_protocol(properties: &BTreeMap<String, String>, listener: &str) -> Option<String> {
+    let map = properties.get("listener.security.protocol.map")?;
+    let (_, protocol) = map
+        .split(',')
+        .filter_map(|entry| entry.split_once(':'))
+        .find(|(name, _)| name.trim().eq_ignore_ascii_case(listener))?;
+    Some(protocol.trim().to_owned())
 }
 
 /// Checks that the controller can be added, and that the quorum keeps a running majority.
