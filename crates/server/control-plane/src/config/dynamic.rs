@@ -697,6 +697,7 @@ pub(super) fn is_static(name: &str) -> bool {
         || super::schema_validation::is_known(name)
         || super::backup::CONFIG_NAMES.contains(&name)
         || super::scrub::CONFIG_NAMES.contains(&name)
+        || config::formatting::NAMES.contains(&name)
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT

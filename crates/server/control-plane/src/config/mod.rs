@@ -865,6 +865,7 @@ fn parse_trust_compressed_batches(
 pub fn is_secret(name: &str) -> bool {
     let name = metrics::tls_setting(name).unwrap_or(name);
     name == metrics::PASSWORD
+        || name == config::formatting::SCRAM_CREDENTIALS
         || schema_validation::is_secret(name)
         || tiering::is_secret(name)
         || definition(name).is_some_and(Definition::is_sensitive)
@@ -898,6 +899,7 @@ fn is_known(name: &str) -> bool {
         || schema_validation::is_known(name)
         || backup::CONFIG_NAMES.contains(&name)
         || scrub::CONFIG_NAMES.contains(&name)
+        || config::formatting::NAMES.contains(&name)
         || is_non_secret_extension(name)
         || variables::is_known(name)
         || access_settings::AUTHORIZER_CONFIGS.contains(&name)

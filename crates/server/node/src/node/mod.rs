@@ -18,6 +18,7 @@ mod repairs;
 pub(crate) mod replica_moves;
 mod replication;
 mod scrubs;
+mod self_format;
 pub mod serve;
 pub mod server;
 pub(crate) mod start_error;

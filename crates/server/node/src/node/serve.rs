@@ -37,6 +37,7 @@ use self::secure::SecureSetup;
 use self::services::{Host, RunningServices};
 use super::load_bar::{LoadBar, StderrLogWriter};
 use super::missing_disk;
+use super::self_format;
 use super::server::Server;
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
@@ -142,6 +143,7 @@ fn run(
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+    self_format::format_from_properties(&config)?;
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {
         // With a properties file, an empty node may be joining an existing cluster.

@@ -8,7 +8,8 @@ use std::path::Path;
 use anyhow::Context;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
+use ottla_log::metadata::config::{self, ConfigValue, ConfigValues, formatting};
+use ottla_security::secret::Secret;
 use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
@@ -28,6 +29,10 @@ pub struct NodeConfig {
     pub(super) unstable_features: bool,
     /// The host and port of the node's controller.
     pub(super) controller_address: Option<(String, u16)>,
+    /// `format.initial.controllers`.
+    pub(super) initial_controllers: Option<String>,
+    /// `format.scram.credentials`.
+    pub(super) scram_credentials: Option<Secret>,
 }
 
 /// Reads a node's properties, and resolves config provider references.
@@ -133,6 +138,10 @@ impl NodeConfig {
                 .and_then(ConfigValue::as_bool)
                 .unwrap_or_default(),
             controller_address,
+            initial_controllers: properties.get(formatting::INITIAL_CONTROLLERS).cloned(),
+            scram_credentials: properties
+                .get(formatting::SCRAM_CREDENTIALS)
+                .map(Secret::new),
         })
     }
 }

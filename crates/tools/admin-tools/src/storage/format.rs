@@ -67,7 +67,13 @@ pub(super) fn run(
         config.unstable_features,
     )?;
     let levels = effective_levels(known, version, asked_levels, !config.has_static_voters)?;
-    let bootstrap = bootstrap_records(version, &levels, &options.values("add-scram"), &mut random)?;
+    let mut users = options.values("add-scram");
+    if let Some(credentials) = &config.scram_credentials
+        && users.is_empty()
+    {
+        users.extend(credentials.expose().trim().split_inclusive(']'));
+    }
+    let bootstrap = bootstrap_records(version, &levels, &users, &mut random)?;
 
     let states = Directories::scan(config);
     states.verify(&cluster_id, config.node_id)?;
@@ -183,15 +189,18 @@ fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Fai
     arguments.iter().map(parse).try_collect_map()
 }
 
-/// Returns the initial KRaft voter set from the flags.
+/// Returns the initial KRaft voter set from the flags, or else from the properties.
 pub fn voters(
     options: &Options,
     config: &NodeConfig,
     random: &mut Random,
 ) -> Result<Option<VoterSet>, Failure> {
+    let has_other_flag = options.has("standalone") || options.has("no-initial-controllers");
+    let configured = config.initial_controllers.as_deref();
     let given = options
         .last("initial-controllers")
-        .filter(|_| options.has("initial-controllers"));
+        .filter(|_| options.has("initial-controllers"))
+        .or(configured.filter(|_| !has_other_flag));
     if config.has_static_voters && (given.is_some() || options.has("standalone")) {
         return fail(
             "You cannot specify controller.quorum.voters and format the node with \

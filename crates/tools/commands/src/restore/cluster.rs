@@ -8,6 +8,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
+use ottla_log::metadata::config::formatting;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
@@ -150,7 +151,10 @@ fn parse_added_topic(text: &str) -> Result<AddedTopic, Usage> {
 fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Result<Uuid, Usage> {
     const HINT: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
-    match (options.value("cluster-id")?, found) {
+    let configured = target.properties.get(formatting::CLUSTER_ID);
+    let configured = configured.filter(|_| target.is_part && !options.has("dry-run"));
+    let given = options.value("cluster-id")?;
+    match (given.or(configured.map(|id| id.trim())), found) {
         (Some(text), _) => text
             .parse()
             .map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),

@@ -17,6 +17,8 @@ pub mod container;
 pub mod directory_names;
 pub mod documentation;
 mod effect;
+#[doc(hidden)]
+pub mod formatting;
 mod group;
 pub(crate) mod lookup;
 pub mod rules;

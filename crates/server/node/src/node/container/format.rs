@@ -1,13 +1,8 @@
-//! Formats a container's new log directories by running `kafka-storage` with the right options.
-//!
-//! Invariant: a node whose config refers to other nodes joins them or fails to start. It never
-//! bootstraps its own cluster, which would cause a split brain. Voters start one together only
-//! after all have said that they are empty, or after `controller.quorum.bootstrap.timeout.ms`.
+//! Chooses the options with which [`self_format`] formats a container's new log directories.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_control_plane::config::BrokerConfig;
@@ -22,7 +17,7 @@ use ottla_wire::internal::Collect;
 use tempfile::NamedTempFile;
 
 use super::print_notice;
-use crate::node::{bootstrap_check, missing_disk};
+use crate::node::{bootstrap_check, missing_disk, self_format};
 
 /// The default cluster id of the `apache/kafka` image.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -65,6 +60,10 @@ pub(super) fn format_if_new(
     variables: ContainerEnv<'_>,
     others: Option<&str>,
 ) -> anyhow::Result<()> {
+    // With `format.cluster.id`, the node formats itself.
+    if self_format::cluster_id(config).is_some() {
+        return Ok(());
+    }
     // Treat an unreadable directory as already formatted. Node startup will report the error.
     if config
         .log_dirs
@@ -94,11 +93,8 @@ pub(super) fn format_if_new(
         .flatten()
         .next()
         .unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
-    let mut storage = Command::new(program);
-    storage
-        .args(["storage", "format"])
-        .arg(format!("--cluster-id={cluster_id}"))
-        .args(quorum_option(config, variables, others)?);
+    let mut storage = self_format::storage_command(program, &cluster_id);
+    storage.args(quorum_option(config, variables, others)?);
 
     // Pass passwords in files, because command lines are visible to all local users.
     let mut files = Vec::new();
@@ -142,21 +138,7 @@ pub(super) fn format_if_new(
             .arg("--config")
             .arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
     }
-    if config.is_controller() && others.is_some() {
-        bootstrap_check::mark_self_formatted(config)?;
-    }
-    let status = storage
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .status()
-        .context("cannot run kafka-storage")?;
-    if !status.success() {
-        bail!(
-            "{} could not be formatted, for the reason above",
-            config.metadata_log_dir.display()
-        );
-    }
-    Ok(())
+    self_format::run(storage, config, config.is_controller() && others.is_some())
 }
 
 /// Resolves a config reference in a password, which would otherwise itself become the password.

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use self::mounts::Mounts;
 use self::notes::LocationNotes;
-use super::bootstrap_check;
+use super::{bootstrap_check, self_format};
 
 /// The hint that tells the user how to start with an empty directory on purpose.
 pub(super) const NEW_CLUSTER_HINT: &str =
@@ -26,7 +26,10 @@ pub(super) const NEW_CLUSTER_HINT: &str =
 
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
-    let advice = if bootstrap_check::find_multi_node_setting(config).is_some() {
+    let advice = if self_format::cluster_id(config).is_some() {
+        "delete ottla/disks in XDG_STATE_HOME (/var/lib/ottla-state under systemd) if the disk is \
+         new"
+    } else if bootstrap_check::find_multi_node_setting(config).is_some() {
         "format it with kafka-storage if it is meant to be empty"
     } else {
         NEW_CLUSTER_HINT

@@ -39,7 +39,7 @@ use crate::net::ports::host_and_port;
 use crate::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
 use crate::node::server::{check_config, open_listeners, tiering_config};
 use crate::node::start_error::StartError;
-use crate::node::{bootstrap_check, missing_disk};
+use crate::node::{bootstrap_check, missing_disk, self_format};
 
 /// The read attempts for a running node's metadata log, whose files may be deleted meanwhile.
 const READ_ATTEMPTS: usize = 5;
@@ -97,9 +97,15 @@ impl Check {
             Ok(())
         });
         let clock: Arc<dyn Clock> = SystemClock::shared();
+        let formats_itself = self_format::is_due(&config);
         let is_valid = self
             .step(SETTINGS, || {
-                check_config(&config)
+                let checked = if formats_itself {
+                    Ok(())
+                } else {
+                    check_config(&config)
+                };
+                checked
                     .and_then(|()| tiering_config(&config).map(drop))
                     .map_err(advice::with_advice)
             })
@@ -111,6 +117,7 @@ impl Check {
             .any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
         let has_directories = is_valid
+            && !formats_itself
             && self
                 .step(DIRECTORIES, || check_directories(&config, &clock))
                 .is_some();
