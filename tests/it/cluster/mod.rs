@@ -9,6 +9,7 @@ mod failover;
 mod flush;
 mod health;
 mod hung_disks;
+mod init;
 mod lost_disks;
 mod moves;
 mod placement;

@@ -144,6 +144,29 @@ async fn server_properties_follow_the_hosts_until_they_are_edited() {
 }
 
 #[tokio::test]
+async fn three_hosts_give_three_replicas_without_the_lines_for_a_single_node() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("server/server.properties");
+    let said = certificates(dir.path(), ". --host a --host b --host c").await;
+    assert!(said.contains("'ottla cluster init'"), "{said}");
+    certificates(dir.path(), ".").await;
+    let replicas = || {
+        settings(&file)
+            .text("default.replication.factor")
+            .map(str::to_owned)
+    };
+    assert_eq!(replicas().as_deref(), Some("1"));
+
+    let text = fs::read_to_string(&file).expect("readable");
+    let paragraphs = text.split_inclusive("\n\n");
+    let kept: String = paragraphs
+        .filter(|it| !it.contains("remove these lines"))
+        .collect();
+    fs::write(&file, kept).expect("written");
+    assert_eq!(replicas().as_deref(), Some("3"));
+}
+
+#[tokio::test]
 async fn a_mistake_changes_no_file() {
     let dir = tempfile::tempdir().expect("a directory");
     certificates(dir.path(), "damaged").await;

@@ -8,7 +8,11 @@ pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
-pub use crate::certificates::files::{escape as escape_property, service_url_property};
+pub use crate::certificates::directory::{hash as content_hash, lock as lock_folder, write_folder};
+pub use crate::certificates::files::{
+    escape as escape_property, node_security_properties, service_url_property,
+};
+pub use crate::certificates::state::{random_hex, validate_host_name};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{

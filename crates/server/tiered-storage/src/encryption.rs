@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rsa::pkcs1::DecodeRsaPrivateKey;
-use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey};
+use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePrivateKey, LineEnding};
 use rsa::rand_core::{TryCryptoRng, TryRng};
 use rsa::{PrivateKey, PublicKey};
 use sha3::Sha3_512;
@@ -148,6 +148,17 @@ impl Keys {
 }
 
 /// Returns the first block of a PEM file. Like the plug-in, it accepts lines of any length.
+/// Returns a new key for `encryption.key.pairs.ID.private.key.file`, as PEM.
+pub fn generate_private_key() -> Result<String, RemoteError> {
+    let failed = |reason: String| RemoteError::Key(format!("cannot generate a key: {reason}"));
+    let key =
+        PrivateKey::new(&mut SystemRandom, 2048).map_err(|error| failed(error.to_string()))?;
+    let pem = key
+        .to_pkcs8_pem(LineEnding::LF)
+        .map_err(|error| failed(error.to_string()))?;
+    Ok(pem.as_str().to_owned())
+}
+
 fn read_pem(path: &str) -> Result<Vec<u8>, String> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read the key file {path}: {error}"))?;

@@ -23,7 +23,7 @@ mod storage;
 
 pub use batches::is_abort_marker;
 pub use cache::CacheStats;
-pub use encryption::Keys;
+pub use encryption::{Keys, generate_private_key};
 pub use error::RemoteError;
 pub use examine::examine;
 pub use history::{History, OpenTxn};

@@ -4,11 +4,12 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: it is an error if a broker is too
 //! old for a request, and `unregister` needs `--force` if the broker holds a partition's last
 //! replica. Beyond Kafka: `--dry-run`, a prompt on a terminal before unregistering a broker, and
-//! commands that add and remove brokers ([`resize`]), repair and rebalance the cluster
-//! ([`rebalance`], [`balancer`]) or maintain disks ([`scrub`], [`quarantine`]). Source:
-//! `org.apache.kafka.tools.ClusterTool`.
+//! commands that set up a cluster ([`init`]), add and remove brokers ([`resize`]), repair and
+//! rebalance it ([`rebalance`], [`balancer`]) or maintain disks ([`scrub`], [`quarantine`]).
+//! Source: `org.apache.kafka.tools.ClusterTool`.
 
 mod balancer;
+mod init;
 mod plan;
 mod quarantine;
 mod rebalance;
@@ -38,6 +39,7 @@ use serde_json::json;
 
 use super::broker_api_versions;
 use crate::moves::{self, guard};
+pub use init::certificate_days;
 use plan::{ResizeKind, ResizeRequest};
 
 pub const TOOL: Tool = Tool {
@@ -165,6 +167,10 @@ const COMMANDS: Commands = Commands {
             name: "api-versions",
             options: &CONNECTION_FLAGS,
         },
+        ToolCommand {
+            name: "init",
+            options: &init::FLAGS,
+        },
     ],
 };
 
@@ -233,6 +239,7 @@ fn command() -> Command {
             "Include fenced brokers (list-endpoints)",
         ),
     ])
+    .args(init::args())
     .args([
         server.alias("b"),
         bootstrap_controller().alias("C"),
@@ -241,6 +248,7 @@ fn command() -> Command {
     ])
     .after_help(
         "Commands:\n  \
+             init DIR HOST...       Write a folder for each machine of a secured cluster\n  \
              cluster-id             Show the cluster ID\n  \
              list-endpoints         List brokers, or controllers (--bootstrap-controller)\n  \
              api-versions           Show the API versions that the nodes support\n  \
@@ -261,13 +269,18 @@ fn command() -> Command {
              kafka-cluster decommission --bootstrap-server localhost:9092 --id 3 --dry-run\n  \
              kafka-cluster rebalance --bootstrap-server localhost:9092 --dry-run\n  \
              kafka-cluster balancer status --bootstrap-server localhost:9092\n  \
-             kafka-cluster unregister --bootstrap-server localhost:9092 --id 3",
+             kafka-cluster unregister --bootstrap-server localhost:9092 --id 3\n  \
+             kafka-cluster init cluster kafka-1 kafka-2 kafka-3 --with all",
     );
     args::with_general_args(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let command = COMMANDS.chosen_with_verb(options, &["balancer", "quarantine"])?;
+    let command = COMMANDS.chosen_with_operands(options, |command| match command {
+        "balancer" | "quarantine" => 1,
+        "init" => usize::MAX,
+        _ => 0,
+    })?;
     options.check_bootstrap_flags()?;
     // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
     if options.uses_kafka_errors()
@@ -277,6 +290,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             "invalid choice: '{command}' (choose from 'cluster-id', 'unregister', 'list-endpoints')"
         ))
         .into());
+    }
+    if command == "init" {
+        return init::run(session, options);
     }
     let request = match command {
         "add-broker" => Some(resize_request(options, ResizeKind::Add)?),

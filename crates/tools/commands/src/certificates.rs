@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use clap::{Arg, Command, ValueHint};
+use ottla_admin_tools::cluster::certificate_days;
 use ottla_cli::args::{self, value, with_general_args};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
@@ -13,8 +14,6 @@ use ottla_cli::session::Session;
 use ottla_cli::time::local_minute;
 use ottla_security::certificates::{ADMIN, Directory, Request, Validity};
 use serde_json::{Value, json};
-
-const MAX_DAYS: u32 = 3650;
 
 pub(super) fn command() -> Command {
     with_general_args(
@@ -69,11 +68,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         }
         _ => return Err(Usage::new("DIR is missing: the directory for the certificates").into()),
     };
-    let validity = match options.parsed("days")? {
-        None => Request::default().validity,
-        Some(days @ 1..=MAX_DAYS) => Validity::days(days),
-        Some(_) => return Err(Usage(format!("--days must be between 1 and {MAX_DAYS}")).into()),
-    };
+    let validity = certificate_days(&options)?.map_or(Request::default().validity, Validity::days);
     let machine = rustix::system::uname();
     let aliases = machine.nodename().to_str().into_iter().collect();
     let (request, revoked) = (
@@ -88,6 +83,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let directory = Directory::revoke_and_update(path, &revoked, &request)?;
     for gap in directory.revocation_warnings(&revoked) {
         session.warn(gap);
+    }
+    if directory.is_new && request.hosts.len() >= 3 {
+        session.warn(
+            "server.properties describes one node; for a cluster of these hosts, 'ottla cluster \
+             init' writes a finished folder for each",
+        );
     }
     if session.format() == Format::Json {
         print_json(session, &to_json(&directory, validity, &revoked))?;

@@ -18,7 +18,7 @@ use ottla_wire::common::text;
 use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
-use super::files::{self, Files};
+use super::files;
 use super::state::{
     ADMIN, CA_VALIDITY_DAYS, State, needs_no_escaping, random_hex, validate_host_name,
     validate_user_name,
@@ -129,7 +129,7 @@ impl Directory {
         users
             .into_iter()
             .try_for_each(|user| directory.state.add_user(user))?;
-        directory.write(request.validity)?;
+        directory.write(request)?;
         for user in revoked.iter().filter(|user| {
             needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)
         }) {
@@ -176,6 +176,13 @@ impl Directory {
         } else {
             self.state.passwords.get(user)
         }
+    }
+
+    /// Returns the client properties with the generated password of a user or of the nodes.
+    #[doc(hidden)]
+    pub fn client_properties(&self, user: &str) -> Option<String> {
+        let password = self.password(user)?;
+        Some(files::client_properties(&self.state, user, password))
     }
 
     /// Adds the existing certificates to the ledger, since older releases kept none.
@@ -302,7 +309,8 @@ impl Directory {
         )
     }
 
-    fn write(&mut self, validity: Validity) -> Result<(), CertificatesError> {
+    fn write(&mut self, request: &Request<'_>) -> Result<(), CertificatesError> {
+        let validity = request.validity;
         let authority = &self.state.authority;
         let of_node = authority.issue(&format!("CN={NODE_USER}"), &self.hosts(), validity)?;
         let of_users = self
@@ -332,11 +340,18 @@ impl Directory {
         }
         let mut of_nodes = files::node_files(&self.state, &of_node, list);
         let found = fs::read(self.server_folder().join("server.properties"));
+        let may_be_cluster = request.hosts.len() >= 3
+            || found
+                .as_ref()
+                .is_ok_and(|found| text::decode(found).contains(files::CLUSTER_REPLICAS));
         self.has_edited_properties =
             found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
         if !self.has_edited_properties {
-            let properties =
-                files::server_properties(&self.server_folder(), &self.advertised_host());
+            let properties = files::server_properties(
+                &self.server_folder(),
+                &self.advertised_host(),
+                may_be_cluster,
+            );
             self.state.properties_hash = Some(hash(properties.as_bytes()));
             of_nodes.push(("server.properties", properties));
         }
@@ -401,7 +416,8 @@ fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     )))
 }
 
-fn lock(path: &Path) -> Result<File, CertificatesError> {
+/// Waits for an exclusive lock on a directory, which lasts as long as the returned file.
+pub fn lock(path: &Path) -> Result<File, CertificatesError> {
     File::open(path)
         .and_then(|folder| folder.lock().map(|()| folder))
         .map_err(io_error("lock", path))
@@ -411,7 +427,11 @@ fn create_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-fn write_folder(folder: &Path, files: Files) -> Result<(), CertificatesError> {
+/// Creates a private folder, and atomically replaces the files whose content differs.
+pub fn write_folder(
+    folder: &Path,
+    files: Vec<(impl AsRef<Path>, String)>,
+) -> Result<(), CertificatesError> {
     create_folder(folder).map_err(io_error("create", folder))?;
     for (name, content) in files {
         let path = folder.join(name);
@@ -444,6 +464,6 @@ fn io_error(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CertificatesEr
     move |error| CertificatesError(format!("cannot {verb} {}: {error}", path.display()))
 }
 
-fn hash(bytes: &[u8]) -> String {
+pub fn hash(bytes: &[u8]) -> String {
     STANDARD.encode(digest(&SHA256, bytes))
 }

@@ -11,6 +11,8 @@ const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginMod
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const OVERWRITE_NOTICE: &str = "# `ottla certificates` overwrites this file.";
 
+pub(super) const CLUSTER_REPLICAS: &str = "default.replication.factor=3\nmin.insync.replicas=2\n\n";
+
 /// The files that [`user_files`] makes.
 pub(super) const USER_FILES: [&str; 5] = [
     "ca.pem",
@@ -50,7 +52,7 @@ pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String
 }
 
 /// Returns the security properties for SASL_SSL, SSL and CONTROLLER, using files in `folder`.
-pub(super) fn node_security_properties(folder: &Path) -> String {
+pub fn node_security_properties(folder: &Path) -> String {
     let folder = escape(&folder.to_string_lossy());
     format!(
         "\
@@ -83,7 +85,18 @@ super.users=User:{NODE_USER};User:{ADMIN}
 }
 
 /// Returns the `server.properties` for a single node that advertises `host`.
-pub(super) fn server_properties(folder: &Path, host: &str) -> String {
+///
+/// Several hosts may be the names of one machine, so the file always works for a single node. With
+/// `may_be_cluster`, removing the lines for a single node leaves three replicas.
+pub(super) fn server_properties(folder: &Path, host: &str, may_be_cluster: bool) -> String {
+    let (cluster, single) = if may_be_cluster {
+        (
+            CLUSTER_REPLICAS,
+            "default.replication.factor=1\nmin.insync.replicas=1\n",
+        )
+    } else {
+        ("", "")
+    };
     let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) {
         host
     } else {
@@ -103,8 +116,8 @@ listeners=SASL_SSL://{bound}:9092,CONTROLLER://{bound}:9093,SSL://{bound}:9094
 advertised.listeners=SASL_SSL://{host}:9092,CONTROLLER://{host}:9093,SSL://{host}:9094
 controller.quorum.voters=1@{voter}:9093
 
-# With three nodes or more, remove these lines.
-offsets.topic.replication.factor=1
+{cluster}# With three nodes or more, remove these lines.
+{single}offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1

@@ -16,10 +16,10 @@
 //! ```
 
 pub(crate) mod authority;
-mod directory;
+pub(crate) mod directory;
 pub(crate) mod files;
 mod ledger;
-mod state;
+pub(crate) mod state;
 
 pub use self::authority::{Authority, CertificatesError, Issued, Validity};
 pub use self::directory::{Directory, Request};

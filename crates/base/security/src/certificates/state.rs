@@ -150,7 +150,7 @@ impl State {
 }
 
 /// Validates and normalizes a DNS name (optionally a `*.` wildcard) or an IP address.
-pub(super) fn validate_host_name(host: &str) -> Result<String, CertificatesError> {
+pub fn validate_host_name(host: &str) -> Result<String, CertificatesError> {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => Err(CertificatesError(format!(
             "clients cannot connect to {host}: name the machine's own address"
@@ -194,6 +194,7 @@ pub(super) fn needs_no_escaping(text: &str) -> bool {
             .all(|(at, byte)| byte.is_ascii_alphanumeric() || (at > 0 && b"._-".contains(&byte)))
 }
 
-pub(super) fn random_hex() -> Result<String, CertificatesError> {
+/// Returns a new password.
+pub fn random_hex() -> Result<String, CertificatesError> {
     crate::os_random::nonce().map_err(CertificatesError)
 }

@@ -36,14 +36,14 @@ impl Commands {
 
     /// Returns the subcommand. Fails unless there is exactly one and all options apply to it.
     pub fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
-        self.chosen_with_verb(options, &[])
+        self.chosen_with_operands(options, |_| 0)
     }
 
-    /// Like [`Commands::chosen`], but subcommands in `with_verb` accept a positional argument.
-    pub fn chosen_with_verb(
+    /// Like [`Commands::chosen`], but a subcommand accepts `max_operands` positional arguments.
+    pub fn chosen_with_operands(
         &self,
         options: &Options,
-        with_verb: &[&str],
+        max_operands: impl Fn(&'static str) -> usize,
     ) -> Result<&'static str, Usage> {
         let choices = || self.names().collect::<Vec<_>>().join(", ");
         let typed = match options.stray() {
@@ -65,7 +65,7 @@ impl Commands {
         };
         if let Some(words) = options
             .stray()
-            .get(1 + usize::from(with_verb.contains(&command.name))..)
+            .get(max_operands(command.name).saturating_add(1)..)
             && !words.is_empty()
         {
             return Err(Usage(format!(

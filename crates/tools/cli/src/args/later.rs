@@ -80,6 +80,18 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("", &["connect-to", "to-connect-to"]),
     ("", &[CLIENT_PROPERTY]),
     ("cluster", &["topic", "name"]),
+    (
+        "cluster",
+        &[
+            "with",
+            "remote*",
+            "override",
+            "days",
+            "config-dir",
+            "data-dir",
+            "new-id",
+        ],
+    ),
     ("profile", &["connect-url", "sql-url", "use"]),
     ("sql", &["keep-case"]),
     ("-console-", &["partitioner", "print-offsets"]),

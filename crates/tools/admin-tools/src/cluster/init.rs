@@ -1,0 +1,318 @@
+//! `ottla cluster init DIR HOST...` writes a finished folder for each machine of a secured cluster.
+//!
+//! Invariants:
+//! - The CA's key and admin's password are in no node's folder.
+//! - `cluster.json` is written before the files that depend on it.
+//! - A file that the user has edited is never overwritten.
+
+mod folders;
+mod plan;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::{Arg, ValueHint};
+use ottla_cli::args::{Options, flag, value};
+use ottla_cli::connect;
+use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::output::{Format, print_json};
+use ottla_cli::session::Session;
+use ottla_cli::time::local_minute;
+use ottla_record_tools::remote_options;
+use ottla_security::certificates::{self, Directory, Validity};
+use ottla_security::internal::{content_hash, lock_folder, write_folder};
+use ottla_tiered_storage::generate_private_key;
+use ottla_wire::common::escape::shell_word;
+use serde_json::json;
+
+use folders::{Files, Folders};
+use plan::{Plan, Request, VOTERS};
+
+const PLAN_FILE: &str = "cluster.json";
+const CERTIFICATES: &str = "certificates";
+const MAX_DAYS: u32 = 3650;
+
+pub(super) const FLAGS: [&str; 8] = [
+    "with",
+    "remote",
+    "remote-config",
+    "override",
+    "days",
+    "config-dir",
+    "data-dir",
+    "new-id",
+];
+
+pub(super) fn args() -> [Arg; 8] {
+    let [remote, remote_config] =
+        remote_options::args("Bucket for tiered storage and encrypted backups (init)");
+    [
+        value(
+            "with",
+            "SERVICE,...",
+            "Services on every node: schema-registry, connect, sql, ui, all or none (init)",
+        ),
+        remote,
+        remote_config.help("Properties file with the bucket's credentials (init)"),
+        value(
+            "override",
+            "KEY=VALUE",
+            "Set a property on all nodes (init). An empty value removes it; may be repeated",
+        ),
+        value(
+            "days",
+            "DAYS",
+            "Validity of the certificates (init) [default: 730]",
+        ),
+        value(
+            "config-dir",
+            "DIR",
+            "Where the machines keep their folder (init) [default: /etc/ottla]",
+        )
+        .value_hint(ValueHint::DirPath),
+        value(
+            "data-dir",
+            "DIR",
+            "Where the machines keep their data (init) [default: /var/lib/ottla]",
+        )
+        .value_hint(ValueHint::DirPath),
+        flag(
+            "new-id",
+            "Give the cluster a new ID, to restore it from its bucket (init)",
+        ),
+    ]
+}
+
+/// Returns the value of `--days`, the validity of certificates.
+pub fn certificate_days(options: &Options) -> Result<Option<u32>, Usage> {
+    match options.parsed::<u32>("days")? {
+        days @ (None | Some(1..=MAX_DAYS)) => Ok(days),
+        Some(_) => Err(Usage(format!("--days must be between 1 and {MAX_DAYS}"))),
+    }
+}
+
+pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let (dir, hosts) = match options.stray() {
+        [_, dir, hosts @ ..] if !dir.is_empty() => (Path::new(dir), hosts),
+        _ => return Err(Usage::new("DIR is missing: the directory for the folders").into()),
+    };
+    let request = Request {
+        hosts,
+        services: options.values("with"),
+        remote: options.value("remote")?,
+        config_dir: options.value("config-dir")?,
+        data_dir: options.value("data-dir")?,
+        days: certificate_days(options)?,
+        settings: read_settings(session, options)?,
+        wants_new_id: options.has("new-id"),
+    };
+
+    let _lock = dir.exists().then(|| lock_folder(dir)).transpose()?;
+    let mut plan = read_plan(dir)?.map_or_else(|| Plan::new(request.data_dir), Ok)?;
+    let known_hosts = plan.hosts.len();
+    plan.apply(request)?;
+    if plan.remote.is_some() && plan.bucket_key.is_none() {
+        plan.bucket_key = Some(generate_private_key()?);
+    }
+    if lacks_bucket_credentials(&plan) {
+        session.warn(
+            "the nodes have no credentials for the bucket; run this again with --remote-config \
+             FILE, or with ?credentials=role in the URL",
+        );
+    }
+
+    let defaults = certificates::Request::default();
+    let validity = plan.days.map_or(defaults.validity, Validity::days);
+    let edited = write_all(dir, &mut plan, validity)?;
+    for file in &edited {
+        let file = file.display();
+        session.warn(format_args!(
+            "kept your edits of {file}; the generated version is {file}.new"
+        ));
+    }
+
+    if session.format() == Format::Json {
+        let nodes: Vec<_> = (1_usize..)
+            .zip(&plan.hosts)
+            .map(|(id, host)| {
+                json!({"nodeId": id, "host": host, "voter": id <= VOTERS, "added": id > known_hosts, "directory": node_folder(dir, host)})
+            })
+            .collect();
+        let services: Vec<&String> = plan.services.iter().map(|(name, _)| name).collect();
+        print_json(
+            session,
+            &json!({
+                "created": known_hosts == 0,
+                "clusterId": plan.cluster_id,
+                "validUntilMs": validity.to_ms,
+                "nodes": nodes,
+                "services": services,
+                "remote": plan.remote,
+                "adminDirectory": dir.join("admin"),
+                "editedFiles": edited,
+            }),
+        )?;
+    } else {
+        print_nodes(&mut session.out, dir, &plan, validity, known_hosts)?;
+        print_next_steps(&mut session.out, dir, known_hosts, options.has("new-id"))?;
+    }
+    Ok(Exit::SUCCESS)
+}
+
+fn read_settings(
+    session: &mut Session,
+    options: &Options,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut settings = match options.value("remote-config")? {
+        Some(path) => connect::properties_file(session, path)?,
+        None => BTreeMap::new(),
+    };
+    for text in options.values("override") {
+        let (key, value) = text
+            .split_once('=')
+            .ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+        settings.insert(key.trim().to_owned(), value.to_owned());
+    }
+    Ok(settings)
+}
+
+/// The unit passes no environment variables, so a node has only the credentials in its file.
+fn lacks_bucket_credentials(plan: &Plan) -> bool {
+    let needs_settings = |url: &String| !url.starts_with('/') && !url.contains("credentials=");
+    let mut keys = plan.settings.keys();
+    plan.remote.as_ref().is_some_and(needs_settings)
+        && !keys.any(|key| key.starts_with("rsm.config.storage."))
+}
+
+/// Returns `None` for a new directory. Fails if a run would replace a part of a cluster's identity.
+fn read_plan(dir: &Path) -> anyhow::Result<Option<Plan>> {
+    let file = dir.join(PLAN_FILE);
+    let authority = dir.join(CERTIFICATES).join("authority.json");
+    let missing = if file.exists() {
+        if authority.exists() {
+            let bytes = fs::read(&file).with_context(|| file.display().to_string())?;
+            return serde_json::from_slice(&bytes)
+                .map(Some)
+                .with_context(|| format!("{} is malformed", file.display()));
+        }
+        authority
+    } else {
+        // An interrupted first run may have left the certificates.
+        let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        if entries.all(|entry| {
+            let name = entry.file_name();
+            name == CERTIFICATES || name == "lost+found" || name.to_string_lossy().starts_with('.')
+        }) {
+            return Ok(None);
+        }
+        file
+    };
+
+    let failure = Failure::new(format!(
+        "{} is not empty, and {} is missing",
+        dir.display(),
+        missing.display()
+    ));
+    Err(failure
+        .advise("restore that file, or choose a new directory for a new cluster")
+        .into())
+}
+
+fn node_folder(dir: &Path, host: &str) -> PathBuf {
+    dir.join("nodes").join(host)
+}
+
+/// Renews the certificates and writes all folders. Returns the files that the user has edited.
+fn write_all(dir: &Path, plan: &mut Plan, validity: Validity) -> anyhow::Result<Vec<PathBuf>> {
+    let request = certificates::Request {
+        hosts: plan.hosts.iter().map(String::as_str).collect(),
+        validity,
+        ..Default::default()
+    };
+    let certificates = &Directory::update(&dir.join(CERTIFICATES), &request)?;
+    let folders = Folders {
+        plan: &*plan,
+        certificates,
+    };
+    let mut all: Vec<(PathBuf, Files)> = vec![(dir.join("admin"), folders.of_admin()?)];
+    for (id, host) in (1..).zip(&plan.hosts) {
+        all.push((node_folder(dir, host), folders.of_node(id, host)?));
+    }
+
+    for (_, text) in all.iter().flat_map(|(_, files)| files) {
+        plan.generated.insert(content_hash(text.as_bytes()));
+    }
+    write_folder(dir, vec![(PLAN_FILE, serde_json::to_string_pretty(plan)?)])?;
+
+    let mut edited = Vec::new();
+    for (folder, files) in all {
+        let mut contents = Vec::new();
+        for (name, text) in files {
+            let (path, beside) = (folder.join(name), format!("{name}.new"));
+            if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
+                edited.push(path);
+                contents.push((beside, text));
+            } else {
+                let _ = fs::remove_file(folder.join(beside));
+                contents.push((name.to_owned(), text));
+            }
+        }
+        write_folder(&folder, contents)?;
+    }
+    Ok(edited)
+}
+
+fn print_nodes(
+    out: &mut impl Write,
+    dir: &Path,
+    plan: &Plan,
+    validity: Validity,
+    known_hosts: usize,
+) -> std::io::Result<()> {
+    writeln!(
+        out,
+        "Wrote the folders of cluster {}, with certificates valid until {}.",
+        plan.cluster_id,
+        local_minute(validity.to_ms)
+    )?;
+    for (id, host) in (1_usize..).zip(&plan.hosts) {
+        let role = if id <= VOTERS {
+            "broker and controller"
+        } else {
+            "broker"
+        };
+        let state = if id > known_hosts { ", new" } else { "" };
+        let folder = node_folder(dir, host);
+        writeln!(out, "  Node {id} ({role}{state}): {}", folder.display())?;
+    }
+    Ok(())
+}
+
+fn print_next_steps(
+    out: &mut impl Write,
+    dir: &Path,
+    known_hosts: usize,
+    is_restore: bool,
+) -> std::io::Result<()> {
+    let option = if is_restore { " --restore" } else { "" };
+    writeln!(
+        out,
+        "\nCopy each folder to its machine, and run there:\n  sudo sh FOLDER/install{option}"
+    )?;
+    if known_hosts == 0 {
+        writeln!(
+            out,
+            "The cluster starts when nodes 1 to {VOTERS} run. Connect to it:\n  ottla profile \
+             create admin --command-config {} --use",
+            shell_word(&dir.join("admin/client.properties").to_string_lossy())
+        )?;
+    }
+    writeln!(
+        out,
+        "\nKeep {} private, and back it up: it has the keys for renewals and restores.",
+        dir.display()
+    )
+}

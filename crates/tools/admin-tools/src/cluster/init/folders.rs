@@ -1,0 +1,268 @@
+//! Generates the content of the nodes' folders and of the administrator's.
+
+use std::path::Path;
+
+use anyhow::Context;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_log::metadata::config::formatting::{CLUSTER_ID, INITIAL_CONTROLLERS, SCRAM_CREDENTIALS};
+use ottla_security::certificates::{ADMIN, Directory};
+use ottla_security::internal::{
+    NODE_USER, escape_property, node_security_properties, service_url_property,
+};
+use ottla_wire::common::escape::shell_word;
+use ottla_wire::common::scram::Mechanism;
+
+use super::plan::{Plan, VOTERS, is_loopback};
+
+/// A copy of `packaging/ottla.service`, because a published crate has only its own files.
+const UNIT: &str = include_str!("ottla.service");
+const INSTALL_SCRIPT: &str = include_str!("install.sh");
+
+/// A list of (file name, content) pairs.
+pub(super) type Files = Vec<(&'static str, String)>;
+
+pub(super) struct Folders<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) certificates: &'a Directory,
+}
+
+impl Folders<'_> {
+    pub(super) fn of_admin(&self) -> anyhow::Result<Files> {
+        Ok(vec![
+            ("client.properties", self.client_properties(ADMIN)?),
+            ("metrics-password", self.plan.metrics_password.clone()),
+            self.issued("ca.pem")?,
+        ])
+    }
+
+    pub(super) fn of_node(&self, id: usize, host: &str) -> anyhow::Result<Files> {
+        let password = self.password(NODE_USER)?;
+        let logins = format!(
+            "plain=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"{NODE_USER}\" password=\"{password}\" user_{NODE_USER}=\"{password}\";\n"
+        );
+
+        let mut files = vec![
+            ("server.properties", self.server_properties(id, host)?),
+            ("logins.properties", logins),
+            ("client.properties", self.client_properties(NODE_USER)?),
+            ("ottla.service", self.unit()),
+            ("install", self.install_script(id, host)),
+            self.issued("ca.pem")?,
+            self.issued("server.pem")?,
+            self.issued("crl.pem")?,
+        ];
+        files.extend(self.plan.bucket_key.clone().map(|key| ("bucket.pem", key)));
+        Ok(files)
+    }
+
+    fn issued(&self, name: &'static str) -> anyhow::Result<(&'static str, String)> {
+        let path = self.certificates.server_folder().join(name);
+        let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+        Ok((name, text))
+    }
+
+    fn password(&self, user: &str) -> anyhow::Result<&str> {
+        let password = self.certificates.password(user);
+        Ok(password.context("a password is missing")?.expose())
+    }
+
+    fn client_properties(&self, user: &str) -> anyhow::Result<String> {
+        let hosts = &self.plan.hosts;
+        let login = self.certificates.client_properties(user);
+        let mut text = format!(
+            "# Connects as {user}, who may do everything.\nbootstrap.servers={}\n{}",
+            addresses("", hosts, 9092),
+            without_comments(&login.context("a password is missing")?)
+        );
+        for (name, port) in &self.plan.services {
+            let urls = addresses("https://", hosts, *port);
+            text += &format!("#! {}={urls}\n", service_url_property(name));
+        }
+        Ok(text)
+    }
+
+    fn server_properties(&self, id: usize, host: &str) -> anyhow::Result<String> {
+        let Plan {
+            cluster_id,
+            config_dir,
+            data_dir,
+            metrics_password,
+            settings,
+            ..
+        } = self.plan;
+        // Nodes on one machine differ only in their loopback addresses.
+        let own = in_brackets(host);
+        let bound = if is_loopback(host) { own.as_str() } else { "" };
+        let metrics_host = if bound.is_empty() { "0.0.0.0" } else { bound };
+
+        let role = if id <= VOTERS {
+            format!(
+                "\
+process.roles=broker,controller
+listeners=SASL_SSL://{bound}:9092,CONTROLLER://{bound}:9093
+advertised.listeners=SASL_SSL://{own}:9092,CONTROLLER://{own}:9093
+controller.quorum.auto.join.enable=true
+# With an empty disk, this voter starts a new cluster only if all others are empty too.
+controller.quorum.bootstrap.timeout.ms=-1
+{INITIAL_CONTROLLERS}={}
+{SCRAM_CREDENTIALS}={}",
+                self.initial_controllers(),
+                self.admin_credentials()?
+            )
+        } else {
+            format!(
+                "\
+process.roles=broker
+listeners=SASL_SSL://{bound}:9092
+advertised.listeners=SASL_SSL://{own}:9092"
+            )
+        };
+
+        let mut text = format!(
+            "\
+# Node {id}, from 'ottla cluster init'. To change a setting on all nodes, run that with --override.
+node.id={id}
+{role}
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=SASL_SSL
+controller.quorum.bootstrap.servers={controllers}
+# The node waits for the quorum instead of exiting.
+initial.broker.registration.timeout.ms=2147483647
+
+# The node formats empty directories. The metadata directory keeps its id on a new disk. The
+# partitions' directory gets a new one, from which the controller knows that its records are gone.
+{CLUSTER_ID}={cluster_id}
+metadata.log.dir={data_dir}/metadata
+log.dirs={data_dir}/data
+default.replication.factor=3
+min.insync.replicas=2
+
+metrics.listener=https://{metrics_host}:9404
+metrics.username=prometheus
+metrics.password={metrics_password}
+
+# Clients log in with a password, and controllers need the nodes' certificate.
+sasl.metadata.users.enable=true
+{security}",
+            controllers = addresses("", &self.plan.hosts[..VOTERS], 9093),
+            security = without_comments(&node_security_properties(Path::new(config_dir))),
+        );
+        text += &self.service_and_bucket_properties(bound);
+
+        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        lines.retain(|line| {
+            line.split_once('=')
+                .is_none_or(|(key, _)| !settings.contains_key(key))
+        });
+        for (key, value) in settings {
+            lines.push(format!("{key}={}", escape_property(value)));
+        }
+        Ok(lines.join("\n") + "\n")
+    }
+
+    fn service_and_bucket_properties(&self, bound: &str) -> String {
+        let services = self.plan.services.iter();
+        let services: Vec<String> = services
+            .map(|(name, port)| format!("{name}={bound}:{port}"))
+            .collect();
+        let mut text = String::new();
+        if !services.is_empty() {
+            text += &format!("\nottla.services={}\n", services.join(","));
+        }
+
+        if let Some(url) = &self.plan.remote {
+            text += &format!(
+                "
+# Tiered storage and backups. Only an encrypted backup has the users and the connectors.
+remote.log.storage.system.enable=true
+log.remote.storage.enable=true
+log.remote.upload.interval.ms=600000
+remote.backup.enable=true
+rsm.config.storage.url={}
+rsm.config.encryption.enabled=true
+rsm.config.encryption.key.pair.id=k1
+rsm.config.encryption.key.pairs=k1
+rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
+",
+                escape_property(url),
+                self.plan.config_dir
+            );
+        }
+        text
+    }
+
+    fn initial_controllers(&self) -> String {
+        let voters = self.plan.directory_ids.iter().zip(&self.plan.hosts);
+        let voters: Vec<String> = voters
+            .zip(1_usize..)
+            .map(|((directory, host), id)| format!("{id}@{}:9093:{directory}", in_brackets(host)))
+            .collect();
+        voters.join(",")
+    }
+
+    /// Returns admin's salted password. The salt is the same in each run, so the file is too.
+    fn admin_credentials(&self) -> anyhow::Result<String> {
+        let (password, salt) = (self.password(ADMIN)?, self.plan.directory_ids[0].as_bytes());
+        let credentials = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
+            let iterations = mechanism.min_iterations();
+            format!(
+                "{}=[name={ADMIN},iterations={iterations},salt={},saltedpassword={}]",
+                mechanism.name(),
+                STANDARD.encode(salt),
+                STANDARD.encode(mechanism.salted_password(password, salt, iterations))
+            )
+        });
+        Ok(credentials.join(" "))
+    }
+
+    fn unit(&self) -> String {
+        let data = &self.plan.data_dir;
+        let mut writable = data.clone();
+        if let Some(dir) = self.plan.remote.as_ref().filter(|url| url.starts_with('/')) {
+            // With the dash, the node also starts while the bucket's directory is missing.
+            writable += &format!(" -{dir}");
+        }
+        UNIT.replace("/etc/ottla", &self.plan.config_dir)
+            .replace("For=/var/lib/ottla", &format!("For={data}"))
+            .replace(
+                "\nProtectHome",
+                &format!("\nReadWritePaths={writable}\nProtectHome"),
+            )
+    }
+
+    fn install_script(&self, id: usize, host: &str) -> String {
+        let remote = shell_word(self.plan.remote.as_deref().unwrap_or_default());
+        INSTALL_SCRIPT
+            .replace("@HOST@", host)
+            .replace("@NODE@", &id.to_string())
+            .replace("@CLUSTER@", &self.plan.cluster_id)
+            .replace("@CONFIG@", &self.plan.config_dir)
+            .replace("@DATA@", &self.plan.data_dir)
+            .replace("@REMOTE@", &remote)
+    }
+}
+
+fn in_brackets(host: &str) -> String {
+    if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
+    }
+}
+
+fn addresses(scheme: &str, hosts: &[String], port: u16) -> String {
+    let addresses: Vec<String> = hosts
+        .iter()
+        .map(|host| format!("{scheme}{}:{port}", in_brackets(host)))
+        .collect();
+    addresses.join(",")
+}
+
+/// Removes the comments of `ottla certificates`, which describe its own directory.
+fn without_comments(text: &str) -> String {
+    text.split_inclusive('\n')
+        .filter(|line| !line.starts_with('#'))
+        .collect()
+}

@@ -1,0 +1,322 @@
+//! What `cluster.json` remembers of a cluster, and how a later run may change it.
+//!
+//! Invariant: a host keeps its node id, and the voters and the data directory never change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use ottla_cli::exit::Usage;
+use ottla_security::internal::{random_hex, validate_host_name};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
+use serde::{Deserialize, Serialize};
+
+/// The first hosts are the voters. Further hosts are only brokers, so the quorum stays odd.
+pub(super) const VOTERS: usize = 3;
+
+const SERVICE_PORTS: [(&str, u16); 4] = [
+    ("schema-registry", 8081),
+    ("connect", 8083),
+    ("sql", 8088),
+    ("ui", 8080),
+];
+
+/// The settings that identify a node, its cluster or its data.
+const FIXED_SETTINGS: &str = "node.id broker.id process.roles advertised.listeners log.dirs \
+                              metadata.log.dir controller.quorum.voters format.cluster.id \
+                              format.initial.controllers";
+
+/// The arguments of one run. What they omit stays as it is.
+#[derive(Default)]
+pub(super) struct Request<'a> {
+    pub(super) hosts: &'a [String],
+    pub(super) services: Vec<&'a str>,
+    pub(super) remote: Option<&'a str>,
+    pub(super) config_dir: Option<&'a str>,
+    pub(super) data_dir: Option<&'a str>,
+    pub(super) days: Option<u32>,
+    /// An empty value removes the setting of an earlier run.
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) wants_new_id: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Plan {
+    pub(super) cluster_id: String,
+    /// The ids of the voters' metadata directories.
+    pub(super) directory_ids: [String; VOTERS],
+    /// The hosts in the order of their node ids, which begin at 1.
+    pub(super) hosts: Vec<String>,
+    /// The name and port of each service.
+    pub(super) services: Vec<(String, u16)>,
+    pub(super) remote: Option<String>,
+    /// The PEM key that encrypts the bucket.
+    pub(super) bucket_key: Option<String>,
+    pub(super) config_dir: String,
+    pub(super) data_dir: String,
+    pub(super) days: Option<u32>,
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) metrics_password: String,
+    /// The hashes of all files that any run has generated. Any other content is a user's edit.
+    pub(super) generated: BTreeSet<String>,
+}
+
+impl Plan {
+    /// Returns a cluster without hosts.
+    pub(super) fn new(data_dir: Option<&str>) -> anyhow::Result<Plan> {
+        Ok(Plan {
+            cluster_id: new_id(),
+            directory_ids: std::array::from_fn(|_| new_id()),
+            config_dir: "/etc/ottla".to_owned(),
+            data_dir: plain_path(data_dir.unwrap_or("/var/lib/ottla"))?,
+            metrics_password: random_hex()?,
+            ..Plan::default()
+        })
+    }
+
+    pub(super) fn apply(&mut self, request: Request<'_>) -> anyhow::Result<()> {
+        if request.wants_new_id {
+            if self.remote.is_none() {
+                return Err(Usage::new(
+                    "--new-id prepares a restore, but DIR has no cluster with a bucket",
+                )
+                .into());
+            }
+            self.cluster_id = new_id();
+        }
+        self.add_hosts(request.hosts)?;
+        self.choose_services(&request.services)?;
+        self.choose_locations(&request)?;
+        self.days = request.days.or(self.days);
+
+        for (key, value) in request.settings {
+            let is_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+            if key.is_empty()
+                || !key.chars().all(is_name)
+                || FIXED_SETTINGS.split(' ').any(|fixed| fixed == key)
+            {
+                return Err(Usage(format!(
+                    "'{}' cannot be set for all nodes; edit each node's server.properties instead",
+                    key.escape_debug()
+                ))
+                .into());
+            }
+            self.settings.insert(key, value);
+        }
+        self.settings.retain(|_, value| !value.is_empty());
+        Ok(())
+    }
+
+    fn add_hosts(&mut self, hosts: &[String]) -> anyhow::Result<()> {
+        let mut named = BTreeSet::new();
+        for text in hosts {
+            let host = validate_host_name(text)?;
+            if host.starts_with('*') || !named.insert(host.clone()) {
+                return Err(
+                    Usage(format!("{host}: name each machine once, without wildcards")).into(),
+                );
+            }
+            if !self.hosts.contains(&host) {
+                self.hosts.push(host);
+            }
+        }
+
+        let problem = if self.hosts.len() < VOTERS {
+            "a cluster needs three hosts to survive the loss of one; for a single machine, use \
+             'ottla serve --secure'"
+        } else if self
+            .hosts
+            .iter()
+            .any(|host| is_loopback(host) != is_loopback(&self.hosts[0]))
+        {
+            "other machines cannot reach a loopback address; name each machine's own address"
+        } else {
+            return Ok(());
+        };
+        Err(Usage::new(problem).into())
+    }
+
+    fn choose_services(&mut self, values: &[&str]) -> Result<(), Usage> {
+        let names: Vec<&str> = values.iter().flat_map(|list| list.split(',')).collect();
+        let is_known = |name: &str| {
+            matches!(name, "all" | "none") || SERVICE_PORTS.iter().any(|(known, _)| *known == name)
+        };
+        if let Some(name) = names.iter().find(|name| !is_known(name)) {
+            return Err(Usage(format!(
+                "--with takes schema-registry, connect, sql, ui, all or none, not '{}'",
+                name.escape_debug()
+            )));
+        }
+
+        if !names.is_empty() {
+            self.services = SERVICE_PORTS
+                .iter()
+                .filter(|(name, _)| names.contains(name) || names.contains(&"all"))
+                .map(|&(name, port)| (name.to_owned(), port))
+                .collect();
+        }
+        Ok(())
+    }
+
+    fn choose_locations(&mut self, request: &Request<'_>) -> Result<(), Usage> {
+        let moved = |flag: &str, old: &str| {
+            Usage(format!(
+                "the cluster keeps its data in {old}, so {flag} cannot change; for a new cluster, \
+                 choose a new DIR"
+            ))
+        };
+        if let Some(dir) = request.config_dir {
+            self.config_dir = plain_path(dir)?;
+        }
+        if let Some(dir) = request.data_dir
+            && plain_path(dir)? != self.data_dir
+        {
+            return Err(moved("--data-dir", &self.data_dir));
+        }
+
+        let Some(url) = request.remote else {
+            return Ok(());
+        };
+        let url = match url.split_once("://") {
+            Some(("s3" | "gs" | "az", name)) if !name.is_empty() => url.to_owned(),
+            _ => plain_path(url.trim_start_matches("file://")).map_err(|usage| {
+                Usage(format!(
+                    "{}, or s3://, gs:// or az://BUCKET/PREFIX",
+                    usage.0
+                ))
+            })?,
+        };
+        // The options after `?` say how to reach the bucket, and may change.
+        if let Some(old) = &self.remote
+            && old.split('?').next() != url.split('?').next()
+        {
+            return Err(moved("--remote", old));
+        }
+        self.remote = Some(url);
+        Ok(())
+    }
+}
+
+fn new_id() -> String {
+    Uuid::random(&mut Random::from_entropy()).to_string()
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+/// Accepts only paths that need no escapes in a properties file, a unit or a shell script.
+fn plain_path(path: &str) -> Result<String, Usage> {
+    let trimmed = path.trim_end_matches('/');
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
+    if trimmed.starts_with('/') && trimmed.chars().all(is_plain) {
+        return Ok(trimmed.to_owned());
+    }
+    Err(Usage(format!(
+        "cannot use '{}' on the machines; give an absolute path of letters, digits and . _ -",
+        path.escape_debug()
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(text: &str) -> Vec<String> {
+        text.split(' ').map(str::to_owned).collect()
+    }
+
+    fn setting(key: &str, value: &str) -> Request<'static> {
+        Request {
+            settings: [(key.to_owned(), value.to_owned())].into(),
+            ..Request::default()
+        }
+    }
+
+    fn first_run() -> Plan {
+        let mut plan = Plan::new(None).expect("a plan");
+        let request = Request {
+            hosts: &words("Kafka-1. 10.0.0.2 [fd00:0::3]"),
+            services: vec!["sql,connect"],
+            remote: Some("s3://b/p"),
+            days: Some(9),
+            ..setting("log.retention.hours", "1")
+        };
+        plan.apply(request).expect("valid");
+        plan
+    }
+
+    #[test]
+    fn a_later_run_changes_only_what_it_names() {
+        let mut plan = first_run();
+        let json = |plan: &Plan| serde_json::to_value(plan).expect("JSON");
+        let mut expected = json(&plan);
+        plan.apply(Request::default()).expect("valid");
+        assert_eq!(json(&plan), expected);
+
+        let request = Request {
+            hosts: &words("kafka-4 fd00::3 kafka-1"),
+            services: vec!["none"],
+            remote: Some("s3://b/p?region=r"),
+            ..setting("log.retention.hours", "")
+        };
+        plan.apply(request).expect("valid");
+        expected["hosts"] = words("kafka-1 10.0.0.2 fd00::3 kafka-4").into();
+        expected["services"] = serde_json::json!([]);
+        expected["settings"] = serde_json::json!({});
+        expected["remote"] = "s3://b/p?region=r".into();
+        assert_eq!(json(&plan), expected);
+
+        let request = Request {
+            wants_new_id: true,
+            ..Request::default()
+        };
+        plan.apply(request).expect("valid");
+        assert_ne!(expected["clusterId"], plan.cluster_id.as_str());
+    }
+
+    #[test]
+    fn a_later_run_cannot_move_the_data_or_change_an_identity() {
+        let data_dir = Request {
+            data_dir: Some("/srv/kafka"),
+            ..Request::default()
+        };
+        let remote = Request {
+            remote: Some("s3://b/other"),
+            ..Request::default()
+        };
+        for (request, cause) in [
+            (data_dir, "--data-dir cannot change"),
+            (remote, "--remote cannot change"),
+            (setting("node.id", "7"), "cannot be set for all nodes"),
+            (setting("a\nb", "7"), "cannot be set for all nodes"),
+        ] {
+            let error = first_run().apply(request).expect_err("rejected");
+            assert!(error.to_string().contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_needs_three_different_machines() {
+        for (hosts, cause) in [
+            ("a b", "needs three hosts"),
+            ("a b A", "name each machine once"),
+            ("a b *.c", "without wildcards"),
+            ("a b c:9092", "without a port"),
+            ("a b ../c", "is not a host"),
+            ("a b localhost", "loopback"),
+        ] {
+            let request = Request {
+                hosts: &words(hosts),
+                ..Request::default()
+            };
+            let mut plan = Plan::new(None).expect("a plan");
+            let error = plan.apply(request).expect_err("rejected");
+            assert!(error.to_string().contains(cause), "{hosts}: {error}");
+        }
+    }
+}
