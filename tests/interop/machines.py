@@ -35,11 +35,13 @@ class Machine(Broker):
 class Load:
     """A producer that writes to all partitions of a new topic with acks=all."""
 
-    def __init__(self, suite, folder, servers):
+    def __init__(self, suite, folder, servers, client_file=None):
         self.suite, self.servers = suite, ["--bootstrap-server", servers]
         self.output, settings = Path(folder, "producer.log"), Path(folder, "producer.properties")
+        self.login = ["--command-config", str(client_file)] if client_file else []
         self.tool("topics", "--create", "--topic", TOPIC, "--partitions", str(PARTITIONS))
-        settings.write_text("enable.idempotence=true\nretries=2147483647\n")
+        login = client_file.read_text() if client_file else ""
+        settings.write_text(login + "enable.idempotence=true\nretries=2147483647\n")
         words = [suite.tool("kafka-verifiable-producer"), *self.servers, "--topic", TOPIC]
         words += ["--acks", "-1", "--throughput", "100", "--repeating-keys", "50"]
         words += ["--command-config", str(settings)]
@@ -48,7 +50,7 @@ class Load:
 
     def tool(self, name, *words):
         program = self.suite.tool(f"kafka-{name}")
-        return sh(program, *self.servers, *words, env=environment(self.suite))
+        return sh(program, *self.servers, *self.login, *words, env=environment(self.suite))
 
     def events(self, name):
         lines = self.output.read_text().split("\n")[:-1]
@@ -69,9 +71,14 @@ class Load:
         self.process.terminate()
         self.process.wait(60)
         assert not self.events("error"), f"writes have failed: {self.events('error')[:3]}"
+        self.expect_stored()
+
+    def count(self):
         ends = self.tool("get-offsets", "--topic", TOPIC).split()
-        count = sum(int(line.rsplit(":", 1)[1]) for line in ends)
-        words = ["--topic", TOPIC, "--from-beginning", "--max-messages", str(count)]
+        return sum(int(line.rsplit(":", 1)[1]) for line in ends)
+
+    def expect_stored(self):
+        words = ["--topic", TOPIC, "--from-beginning", "--max-messages", str(self.count())]
         words += ["--timeout-ms", "30000"]
         for field in ("partition", "offset"):
             words += ["--formatter-property", f"print.{field}=true"]
