@@ -33,6 +33,23 @@ fn an_unused_console_sends_no_requests_to_the_cluster() {
 }
 
 #[test]
+fn a_login_on_all_addresses_needs_no_certificate_behind_an_https_proxy() {
+    let cluster = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = cluster.local_addr().expect("bound").to_string();
+    let command = |origin: &str| {
+        let mut command = ottla(&["ui", "--login", "--listen", "0.0.0.0:0", "--origin", origin]);
+        command.args(["--bootstrap-server", &address]);
+        command
+    };
+
+    let refused = command("http://kafka.test").output().expect("it runs");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("is reachable from other machines"));
+
+    let console = Process::start(&mut command("https://kafka.test"));
+    assert!(console.address("ui").contains("0.0.0.0:"));
+}
+
+#[test]
 fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
     let serve = Process::serve(&["--ephemeral"]);
     let start = || {

@@ -7,6 +7,7 @@ use ottla_service::colocated::{ColocatedService, RunningService, ServiceContext}
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
 use ottla_service::rest_config::keys::Keys;
+use ottla_wire::common::config_providers;
 
 use crate::clients::registry_client;
 use crate::server;
@@ -41,40 +42,46 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         bootstrap_servers,
         listen,
         security,
-        properties,
+        mut properties,
         token,
         ..
     } = context.clone();
+    config_providers::resolve_strictly(&mut properties, |_| true)?;
+    properties.retain(|key, _| !key.starts_with("config.providers"));
     let mut keys = Keys(properties);
     if keys.is_empty("read.only") {
         bail!("ui.read.only is empty, which would allow changes; it must be true or false");
     }
-    let login = match (keys.text("login").as_deref(), &security) {
+    let with_users = context.security_with_users();
+    let login = match (keys.text("login").as_deref(), with_users) {
         (None | Some("password"), Some(_)) => Login::Password,
         (None | Some("token"), None) => Login::Token,
         (Some("none"), None) => Login::None,
         (Some(other), Some(_)) => {
-            bail!("ui.login is {other:?}, but under --secure users log in with their passwords")
+            bail!(
+                "ui.login is {other:?}, but the users of a secured node log in with their passwords"
+            )
         }
         (Some(other), None) => bail!(
-            "ui.login is {other:?}; it takes token or none, and --secure gives a login with \
-             passwords"
+            "ui.login is {other:?}; it takes token or none, unless the console inherits a \
+             listener with PLAIN or SCRAM, as with --secure"
         ),
     };
-    // `--secure` gives the console no credentials of its own, so it cannot act as the admin.
-    let (mut client, tls) = security
-        .map(|security| (security.client, security.tls))
+
+    let (mut client, mut tls, trust) = security
+        .map(|security| (security.client, security.tls, security.trust))
         .unwrap_or_default();
-    client.retain(|key, _| !key.starts_with("sasl.") || key == "sasl.mechanism");
     client.insert("bootstrap.servers".to_owned(), bootstrap_servers);
-    let sibling = |name: &str| {
-        let url = context.sibling(name)?;
-        Some(Service::new(
-            &url,
-            settings::truststore_properties(&client, ""),
-            None,
-        ))
-    };
+    // With a login, the console has no credentials of its own, so it cannot act as the node.
+    let client = with_users.map_or(client, |security| security.logins.clone());
+
+    let own_tls = keys.take(&|key| key.starts_with("ssl.").then_some(key));
+    if own_tls.keys().any(|key| key.starts_with("ssl.keystore.")) {
+        tls.retain(|key, _| !key.starts_with("ssl.key"));
+    }
+    tls.extend(own_tls);
+
+    let sibling = |name: &str| Some(Service::new(&context.sibling(name)?, trust.clone(), None));
     let registry = sibling("schema-registry").transpose()?;
     let ignores_rules = keys.boolean(RULES_DISABLED)?.unwrap_or(false);
     let own_registry = registry
@@ -107,10 +114,13 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
     };
     if let Some(key) = keys.0.keys().next() {
         bail!(
-            "ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only and \
-             ui.allow.connectors"
+            "ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only, \
+             ui.allow.connectors and ui.ssl.*"
         );
     }
-    settings.check("--secure", "--override ui.login=none")?;
+    settings.check(
+        "a listener with SASL_SSL, as with --secure",
+        "--override ui.login=none",
+    )?;
     server::start(settings, Vec::new(), token).await
 }

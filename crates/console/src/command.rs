@@ -57,7 +57,7 @@ pub fn command() -> Command {
                 "listen",
                 "HOST:PORT",
                 "Address to listen on. Any host other than localhost requires --login with \
-                 --tls-config, or --no-login",
+                 --tls-config or an HTTPS --origin, or --no-login",
             ),
             value(
                 "port",
@@ -156,7 +156,10 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         session.choose(&own);
         let settings = read_settings(session, &own, words)?;
         settings
-            .check("--login with --tls-config FILE", "--no-login")
+            .check(
+                "--login with --tls-config FILE or --origin https://…",
+                "--no-login",
+            )
             .map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }

@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use ottla_security::internal::http_client::{HttpClient, Limits};
+use ottla_service::http_server::LOGIN_PROBE_HEADER;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
@@ -82,6 +83,7 @@ impl RestClient {
     pub(crate) async fn require_login_at(&self, path: &str) -> Result<()> {
         let probe = || async {
             let request = Request::get(format!("{}{path}", self.url()))
+                .header(LOGIN_PROBE_HEADER, "1")
                 .body(Bytes::new())
                 .map_err(|error| self.unreachable(&error))?;
             match self

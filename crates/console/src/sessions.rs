@@ -255,7 +255,7 @@ impl Sessions {
 
     /// Formats the cookie. Omitting `Path` scopes it to the API path, even behind a proxy prefix.
     fn cookie(&self, value: &str) -> String {
-        let secure = if self.settings.endpoint.tls.is_some() {
+        let secure = if self.settings.is_reached_by_https() {
             "; Secure"
         } else {
             ""

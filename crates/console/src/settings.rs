@@ -107,11 +107,20 @@ impl Settings {
             .map_or("", String::as_str)
     }
 
+    /// Returns whether browsers use HTTPS: the console's own, or a proxy's on another machine.
+    pub(crate) fn is_reached_by_https(&self) -> bool {
+        let is_https = |origin: &String| origin.starts_with("https://");
+        self.endpoint.tls.is_some()
+            || (!is_loopback(&self.endpoint.host)
+                && !self.origins.is_empty()
+                && self.origins.iter().all(is_https))
+    }
+
     /// Rejects unauthenticated network access, and sending passwords over a network in plain text.
     /// `login` and `no_login` are the option names to suggest in error messages.
     pub(crate) fn check(&self, login: &str, no_login: &str) -> anyhow::Result<()> {
         let is_safe = self.login == Login::None
-            || (self.login == Login::Password && self.endpoint.tls.is_some());
+            || (self.login == Login::Password && self.is_reached_by_https());
         if !is_safe && !is_loopback(&self.endpoint.host) {
             bail!(
                 "{} is reachable from other machines; use {login}, or {no_login} to allow \

@@ -1,5 +1,6 @@
 //! Starts an instance from its configuration, serves it over HTTP, and stops it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_client::Cluster;
 use ottla_security::internal::http_client::HttpClient;
+use ottla_service::colocated::child::report_bound;
 use ottla_service::colocated::{ReadyInfo, RunningService};
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
@@ -56,6 +58,10 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
             tls: endpoint.tls.clone(),
         });
     }
+    let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
+    let topics = BTreeMap::from([(config.topic.name.clone(), "kafkastore.topic".to_owned())]);
+    report_bound(&urls[0], topics.clone());
+
     let cluster = connect(&config).await?;
     let (topic, position) = Topic::load(cluster.clone(), &config).await?;
     let own = &config.listeners[config.inter_instance];
@@ -66,7 +72,6 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         is_eligible: config.is_eligible,
         is_leader: false,
     };
-    let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
     let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
     let line = format!(
@@ -74,7 +79,6 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         urls.join(","),
         topic.name()
     );
-    let topics = [(topic.name().to_owned(), "kafkastore.topic".to_owned())].into();
     let ready = ReadyInfo {
         line,
         url: urls[0].clone(),

@@ -1,6 +1,7 @@
 //! End-to-end tests of the `ottla serve --with` services. This file has the shared fixtures.
 
 mod guards;
+mod inherited;
 #[cfg(target_os = "linux")]
 mod processes;
 mod rights;

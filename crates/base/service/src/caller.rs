@@ -126,6 +126,10 @@ impl Caller {
         )
     }
 
+    pub(crate) fn skip_denial_log(&self) {
+        self.request.denial_logged.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn line(&self) -> &str {
         &self.request.line
     }

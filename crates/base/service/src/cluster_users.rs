@@ -83,6 +83,8 @@ struct CachedLogin {
 pub struct ClusterUsers {
     /// The properties of a client that may describe the ACLs.
     client: Properties,
+    /// The properties of a client of the listener that checks the users' passwords.
+    logins: Properties,
     /// An authorizer with the brokers' settings but no ACLs.
     rules: Authorizer,
     admin: OnceCell<Admin>,
@@ -128,10 +130,15 @@ impl ClusterUser {
 
 impl ClusterUsers {
     /// `rules` has the brokers' `super.users` and `allow.everyone.if.no.acl.found`.
-    pub fn new(client: Properties, rules: &Properties) -> anyhow::Result<ClusterUsers> {
+    pub fn new(
+        client: Properties,
+        logins: Properties,
+        rules: &Properties,
+    ) -> anyhow::Result<ClusterUsers> {
         let rules = Authorizer::new(&rules.clone().into_iter().collect())?;
         Ok(ClusterUsers {
             client,
+            logins,
             rules,
             admin: OnceCell::new(),
             acls: Default::default(),
@@ -161,7 +168,7 @@ impl ClusterUsers {
     }
 
     async fn accepts(&self, user: &str, password: &Secret) -> Result<bool, ClientError> {
-        let mut mechanisms = mechanisms(&self.client);
+        let mut mechanisms = mechanisms(&self.logins);
         if let Some(known) = self
             .accepted
             .lock()
@@ -176,7 +183,7 @@ impl ClusterUsers {
         for mechanism in mechanisms {
             let at = Instant::now();
             match connect(with_user_credentials(
-                &self.client,
+                &self.logins,
                 user,
                 password,
                 mechanism,
@@ -208,6 +215,22 @@ impl ClusterUsers {
         Ok(false)
     }
 
+    /// Returns a client that asks the broker beside the service. Any other broker may be dead
+    /// without the cluster knowing it yet, and a request to it would wait for its whole timeout.
+    async fn connect_admin(&self) -> Result<Admin, ClientError> {
+        let cluster = connect(self.client.clone()).await?;
+        let (metadata, servers) = (cluster.metadata(), self.client.get("bootstrap.servers"));
+        let own = metadata.brokers.values().find(|broker| {
+            let address = format!("{}:{}", broker.host, broker.port);
+            servers.is_some_and(|servers| servers.replace(['[', ']'], "") == address)
+        });
+
+        Ok(Admin::new(match own {
+            Some(broker) => ottla_client::internal::prefer_broker(&cluster, broker.id),
+            None => cluster,
+        }))
+    }
+
     async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
         let (wanted_at, mut known) = (Instant::now(), self.acls.lock().await);
         if let Some((acls, _)) = known
@@ -218,10 +241,7 @@ impl ClusterUsers {
         }
         let (asked_at, mut acls, mut random) =
             (Instant::now(), self.rules.clone(), Random::from_entropy());
-        let admin = self
-            .admin
-            .get_or_try_init(|| async { connect(self.client.clone()).await.map(Admin::new) })
-            .await?;
+        let admin = self.admin.get_or_try_init(|| self.connect_admin()).await?;
         let bindings = match admin.describe_acls(&AclBindingFilter::ANY).await {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
             bindings => bindings?,

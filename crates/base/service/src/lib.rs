@@ -4,17 +4,18 @@
 //! |---|---|
 //! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`] |
 //! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
-//! | Configuration | [`rest_config`], environment [`variables`] |
+//! | Configuration | [`rest_config`], the [`advertised`] host, environment [`variables`] |
 //! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
 //! | Process | [`signals`], [`open_files`], co-located services ([`colocated`]) |
 //!
 //! Invariant: this crate talks to brokers only as a client, and never uses `ottla-log` or
 //! `ottla-node`.
-//! Invariant: only `audit` logs directly. Other modules report to their caller, so that log lines
-//! use the caller's logger name and level.
+//! Invariant: only `audit` logs requests directly. Other modules report them to their caller, so
+//! that log lines use the caller's logger name and level.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
+pub mod advertised;
 mod audit;
 pub mod browsers;
 pub mod caller;

@@ -3,8 +3,6 @@
 //! Source: `docker-entrypoint.sh` of debezium/connect-base, and Strimzi's
 //! `kafka_connect_config_generator.sh`.
 
-use std::net::Ipv4Addr;
-
 use anyhow::{Context, Result, bail};
 use ottla_connect_api::Properties;
 use ottla_wire::common::properties;
@@ -61,18 +59,6 @@ impl Container<'_> {
                     .collect()
             },
         }
-    }
-
-    /// Returns the IP to advertise, as those images do: other pods cannot resolve the hostname.
-    pub(crate) fn address(&self) -> Option<Ipv4Addr> {
-        self.get("CONFIG_STORAGE_TOPIC")
-            .or_else(|| self.get("KAFKA_CONNECT_CONFIGURATION"))?;
-        let (name, hosts) = (self.get("HOSTNAME")?, (self.file)("/etc/hosts").ok()?);
-        hosts.lines().find_map(|line| {
-            let mut words = line.split_whitespace();
-            let address = words.next()?.parse::<Ipv4Addr>().ok()?;
-            (!address.is_loopback() && words.any(|word| word == name)).then_some(address)
-        })
     }
 
     /// Adds Debezium and Strimzi variables to the properties from `CONNECT_*` variables.
@@ -265,27 +251,6 @@ mod tests {
             folder,
         }
         .complete(parse_properties(own))
-    }
-
-    #[test]
-    fn a_pod_advertises_its_address() {
-        let address = |variables: &str| {
-            let (variables, hosts) = (
-                parse_properties(variables),
-                "127.0.1.1 pod\n192.0.2.1 other\n192.0.2.7\tpod.workers.svc pod\n",
-            );
-            Container {
-                variable: &|name| variables.get(name).cloned(),
-                file: &|_| Ok(hosts.to_owned()),
-                folder: &|_| Ok(Vec::new()),
-            }
-            .address()
-        };
-        assert_eq!(
-            address("HOSTNAME=pod CONFIG_STORAGE_TOPIC=c"),
-            Some(Ipv4Addr::new(192, 0, 2, 7))
-        );
-        assert_eq!(address("HOSTNAME=pod"), None);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use ottla_connect_api::{Plugin, Properties};
 use ottla_connect_cli::read_connector_files;
 use ottla_connect_rest::DEFAULT_PORT;
 use ottla_connect_rest::bodies::{NewConnector, json_in_file};
+use ottla_service::colocated::child::report_bound;
 use ottla_service::colocated::{ReadyInfo, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;
@@ -147,7 +148,6 @@ fn properties(
     if let Some(path) = file {
         all = properties_file(session, path)?;
     }
-    let everywhere = format!("http://:{DEFAULT_PORT}");
     if options.has("from-environment") {
         securing::overlay(
             &mut all,
@@ -157,7 +157,7 @@ fn properties(
     // Listen on all interfaces like Java, as loopback is unreachable from outside a container.
     if options.has("from-environment") || (like_kafka && file.is_some()) {
         all.entry("listeners".to_owned())
-            .or_insert_with(|| everywhere.clone());
+            .or_insert_with(|| format!("http://:{DEFAULT_PORT}"));
     }
     securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     if let Some(path) = options.value("command-config")? {
@@ -209,12 +209,6 @@ fn properties(
         let mut in_effect = all.clone();
         drop_reporting_classes(&mut in_effect);
         securing::check_unread_variables(ENV_PREFIX, &in_effect, "add --from-environment")?;
-    } else if let Some(address) = Container::from_process()
-        .address()
-        .filter(|_| all.get("listeners") == Some(&everywhere))
-    {
-        all.entry("rest.advertised.host.name".to_owned())
-            .or_insert_with(|| address.to_string());
     }
     Ok(all)
 }
@@ -271,6 +265,7 @@ pub fn start_colocated(
     Box::pin(async move {
         let settings = colocated_settings(&context, plugins).map_err(explained)?;
         let mut server = Server::start(settings, &[]).await.map_err(explained)?;
+        report_bound(server.url(), server.topics());
         server.ready().await.map_err(explained)?;
         let ready = ReadyInfo {
             line: server.ready_line().await,

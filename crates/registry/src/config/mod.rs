@@ -13,6 +13,7 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::compatibility::Level;
 use ottla_security::internal::http_client;
 use ottla_security::tls::ClientTls;
+use ottla_service::advertised::advertised_host;
 use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server;
 use ottla_service::logins::Users;
@@ -75,12 +76,6 @@ impl Config {
         let listeners = listeners::read(&mut keys, &host, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance_listener(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
-        let machine = || {
-            rustix::system::uname()
-                .nodename()
-                .to_string_lossy()
-                .into_owned()
-        };
         let settings = settings(&mut keys)?;
         let group = GroupSettings::new(
             settings.group_id.clone(),
@@ -96,7 +91,11 @@ impl Config {
         let was_eligible = keys.boolean("master.eligibility")?;
         let host_name = keys.text("host.name").unwrap_or_else(|| {
             if own.is_on_all_addresses() {
-                machine()
+                let servers = keys.0.get(BOOTSTRAP_SERVERS);
+                advertised_host(
+                    own.tls.is_some(),
+                    servers.map_or("localhost:9092", String::as_str),
+                )
             } else {
                 own.host.clone()
             }

@@ -21,30 +21,36 @@ pub(crate) fn all() -> Vec<ServiceReport> {
     SERVICES.borrow().clone()
 }
 
-pub(crate) fn set_state(name: &str, state: State) {
+fn update(name: &str, change: impl FnOnce(&mut ServiceReport)) {
     SERVICES.send_modify(|services| {
-        match services.iter_mut().find(|service| service.name == name) {
-            Some(service) => service.state = state,
-            None => services.push(ServiceReport {
+        let known = services.iter().position(|service| service.name == name);
+        let index = known.unwrap_or(services.len());
+        if known.is_none() {
+            services.push(ServiceReport {
                 name: name.to_owned(),
-                state,
+                state: State::Restarting,
                 ends: 0,
                 last_end: None,
-            }),
+            });
         }
+        change(&mut services[index]);
     });
+}
+
+pub(crate) fn set_state(name: &str, state: State) {
+    update(name, |service| service.state = state);
 }
 
 pub(crate) fn notify_subscribers() {
     SERVICES.send_modify(|_| {});
 }
 
-pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String) {
-    SERVICES.send_modify(|services| {
-        if let Some(service) = services.iter_mut().find(|service| service.name == name) {
-            (service.state, service.ends, service.last_end) =
-                (State::Restarting, service.ends + 1, Some((now_ms, cause)));
-        }
+/// Records that a process has ended. A service that has never run has not stopped, so its failed
+/// starts are not counted, and leave no warning once it runs.
+pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String, has_run: bool) {
+    update(name, |service| {
+        (service.state, service.last_end) = (State::Restarting, Some((now_ms, cause)));
+        service.ends += u64::from(has_run);
     });
 }
 

@@ -55,13 +55,16 @@ fn properties(
         users: context.users()?,
         ..InheritedSecurity::default()
     };
-    if let Some(security) = context.security.clone() {
-        let trust: Properties = security
+    if let Some(mut security) = context.security.clone() {
+        // The server drops an empty value, which would turn the check of host names on again.
+        if let Some(algorithm) = security
             .client
-            .clone()
-            .into_iter()
-            .filter(|(key, _)| key.starts_with("ssl.truststore."))
-            .collect();
+            .get_mut("ssl.endpoint.identification.algorithm")
+            .filter(|algorithm| algorithm.is_empty())
+        {
+            algorithm.push_str("none");
+        }
+        let trust = security.trust;
         all.extend(
             prefixed(STREAMS_PREFIX, security.client)
                 .into_iter()
@@ -125,10 +128,12 @@ mod tests {
     #[test]
     fn the_administrators_password_goes_only_to_the_registry_of_the_same_node() {
         let logins = |named: &[&str]| {
-            let [client, tls, rules] = Default::default();
+            let [client, logins, tls, trust, rules] = Default::default();
             let security = Security {
                 client,
+                logins,
                 tls,
+                trust,
                 rules,
                 user: "admin".to_owned(),
                 password: Secret::new("hunter2"),

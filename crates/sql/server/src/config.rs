@@ -112,7 +112,7 @@ pub(crate) struct ListenerConfig {
     pub(crate) host_name: Option<String>,
 }
 
-/// The security settings that a co-located server inherits under `--secure`.
+/// The security settings that a co-located server inherits from its node.
 #[derive(Default)]
 pub(crate) struct InheritedSecurity {
     /// The users who may log in, unless the properties configure others.

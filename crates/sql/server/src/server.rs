@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use ottla_security::internal::http_client::{self, HttpClient};
+use ottla_service::advertised::advertised_host;
+use ottla_service::colocated::child::report_bound;
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::{self, BindError, Listener};
 use ottla_service::shares::FairQuota;
@@ -189,10 +191,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         .unwrap_or(&ports.listeners[0]);
     let machine = || {
         ports.host_name.clone().unwrap_or_else(|| {
-            rustix::system::uname()
-                .nodename()
-                .to_string_lossy()
-                .into_owned()
+            advertised_host(own.tls.is_some(), &config.streams["bootstrap.servers"])
         })
     };
     let (host, port) = match &ports.advertised {
@@ -264,6 +263,10 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     } else {
         None
     };
+    StreamsPool::check(&config.streams)?;
+    let url = bound.as_ref().map_or("", |bound| bound.urls[0].as_str());
+    report_bound(url, BTreeMap::new());
+
     let pool = StreamsPool::connect(
         config.streams.clone(),
         std::thread::available_parallelism().map_or(1, usize::from),

@@ -75,6 +75,15 @@ impl StreamsPool {
             .await
             .map(StreamsPool)
     }
+
+    /// Rejects the properties that [`StreamsPool::connect`] would reject, without connecting.
+    #[doc(hidden)]
+    pub fn check(properties: &Properties) -> Result<(), StreamsError> {
+        config::check_names(properties, &mut Settings::default())?;
+        ClientConfigs::default()
+            .build(ClientKind::Admin, properties, &["admin."], &[], &[])
+            .map(drop)
+    }
 }
 
 impl Pool {

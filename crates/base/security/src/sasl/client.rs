@@ -128,6 +128,24 @@ impl SaslClient {
         )
     }
 
+    /// Returns the user and password with which a node logs in to `listener` by PLAIN or SCRAM.
+    #[doc(hidden)]
+    pub fn password_of_node(
+        settings: &Settings,
+        listener: &str,
+        mechanism: &str,
+    ) -> Result<(String, Secret), SettingError> {
+        let settings = settings.of_mechanism(mechanism);
+        let context = JaasContext::load_for_listener(&settings, listener)?;
+        let class = if mechanism == "PLAIN" {
+            jaas::PLAIN_MODULE
+        } else {
+            jaas::SCRAM_MODULE
+        };
+
+        Account::find(&settings, &context, class).map(|account| (account.user, account.password))
+    }
+
     fn from_jaas(
         mechanism: Mechanism,
         settings: &Settings,

@@ -41,6 +41,8 @@ pub struct CertificateInfo {
 /// The TLS settings of one listener.
 #[derive(Debug)]
 pub struct ServerTls {
+    /// The settings that the listener started with.
+    settings: Settings,
     protocols: Protocols,
     client_auth: ClientAuth,
     rules: MappingRules,
@@ -84,6 +86,7 @@ impl ServerTls {
             client_auth,
         )?));
         Ok(ServerTls {
+            settings: settings.clone(),
             protocols,
             client_auth,
             rules,
@@ -139,6 +142,12 @@ impl ServerTls {
             return Ok(false);
         };
         self.install(new, settings).map(|()| true)
+    }
+
+    /// Like [`ServerTls::reload`], for a listener whose settings never change.
+    #[doc(hidden)]
+    pub fn reload_files(&self) -> Result<bool, SettingError> {
+        self.reload(&self.settings)
     }
 
     /// Returns one entry per store and subject, with the latest expiry among duplicates.

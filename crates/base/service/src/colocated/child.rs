@@ -11,6 +11,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_wire::common::errors::one_line;
@@ -23,7 +24,8 @@ use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
 
 use super::messages::{Report, ServiceCommand};
-use super::{ColocatedService, ServiceContext};
+use super::{ColocatedService, Properties, ReadyInfo, ServiceContext};
+use crate::advertised::BROKER_HOST;
 use crate::loggers::{self, LogFormat, loggers};
 use crate::open_files;
 use crate::signals::StopSignals;
@@ -31,6 +33,24 @@ use crate::signals::StopSignals;
 pub const COMMAND: &str = "service";
 /// Gives a service about a quarter of a CPU when it competes with a busy broker.
 const NICENESS: i32 = 5;
+
+/// The socket to the node. It is unset in a service that runs alone.
+static NODE: OnceLock<UnixStream> = OnceLock::new();
+
+/// Tells the node that the service's settings are valid and its ports are open. The node retries a
+/// later failure, whereas an earlier one stops it. `topics` are those of [`ReadyInfo`].
+pub fn report_bound(url: &str, topics: Properties) {
+    let report = Report::Bound(ReadyInfo {
+        url: url.to_owned(),
+        topics,
+        ..ReadyInfo::default()
+    });
+
+    // Write at once, so that the report of a failure cannot overtake this one.
+    if let Some(mut node) = NODE.get() {
+        let _ = node.write_all(report.to_line().as_bytes());
+    }
+}
 
 /// Returns the command for a service's process, and the node's end of its socket.
 pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream)> {
@@ -172,6 +192,7 @@ fn run(colocated: &ColocatedService, format: LogFormat, node: &UnixStream) -> an
 async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Result<()> {
     let (reports, mut waiting) = mpsc::unbounded_channel::<Report>();
     let ((start, started), (stop, mut stopped)) = (oneshot::channel(), oneshot::channel());
+    let _ = NODE.set(node.try_clone()?);
     let socket = node.try_clone()?;
     socket.set_nonblocking(true)?;
     // `into_split` would shut the socket down before `main` has reported a failure.
@@ -193,6 +214,9 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
     let starting = async {
         let context: Box<ServiceContext> = started.await?;
         ottla_wire::internal::topic_owner::set_colocated_topics(&context.sibling_topics);
+        if let Some(host) = context.broker_host.clone() {
+            let _ = BROKER_HOST.set(host);
+        }
         (colocated.start)(*context)
             .await
             .map_err(|problem| anyhow!(problem))

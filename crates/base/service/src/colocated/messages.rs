@@ -21,6 +21,8 @@ pub enum ServiceCommand {
 }
 
 pub enum Report {
+    /// The settings are valid and the ports are open, but the service is not ready yet.
+    Bound(ReadyInfo),
     Ready(ReadyInfo),
     /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
@@ -63,6 +65,7 @@ impl ServiceCommand {
                 let ServiceContext {
                     bootstrap_servers,
                     listen,
+                    broker_host,
                     security,
                     properties,
                     in_container,
@@ -70,13 +73,16 @@ impl ServiceCommand {
                     sibling_topics,
                     token,
                 } = &**context;
-                let security = security.as_ref().map(|Security { client, tls, rules, user, password }| {
-                    json!({ "client": client, "tls": tls, "rules": rules, "user": user, "password": password.expose() })
+                let security = security.as_ref().map(|Security { client, logins, tls, trust, rules, user, password }| {
+                    json!({
+                        "client": client, "logins": logins, "tls": tls, "trust": trust, "rules": rules,
+                        "user": user, "password": password.expose(),
+                    })
                 });
                 let content = json!({
                     "bootstrapServers": bootstrap_servers, "listen": listen, "security": security, "properties": properties,
                     "inContainer": in_container, "siblings": siblings, "siblingTopics": sibling_topics,
-                    "token": token.as_ref().map(Secret::expose),
+                    "token": token.as_ref().map(Secret::expose), "brokerHost": broker_host,
                 });
                 encode_line("start", &content)
             }
@@ -91,11 +97,14 @@ impl ServiceCommand {
             ("start", it) => ServiceCommand::Start(Box::new(ServiceContext {
                 bootstrap_servers: text(&it["bootstrapServers"]),
                 listen: text(&it["listen"]),
+                broker_host: it["brokerHost"].as_str().map(str::to_owned),
                 security: Some(&it["security"])
                     .filter(|it| !it.is_null())
                     .map(|it| Security {
                         client: map(&it["client"], text),
+                        logins: map(&it["logins"], text),
                         tls: map(&it["tls"], text),
+                        trust: map(&it["trust"], text),
                         rules: map(&it["rules"], text),
                         user: text(&it["user"]),
                         password: Secret::new(text(&it["password"])),
@@ -119,6 +128,9 @@ impl ServiceCommand {
 impl Report {
     pub(super) fn to_line(&self) -> String {
         match self {
+            Report::Bound(ReadyInfo { url, topics, .. }) => {
+                encode_line("bound", &json!({ "url": url, "topics": topics }))
+            }
             Report::Ready(ReadyInfo {
                 line: text,
                 url,
@@ -135,13 +147,15 @@ impl Report {
     }
 
     pub fn from_line(line: &str) -> Option<Report> {
+        let info = |it: Value| ReadyInfo {
+            line: text(&it["line"]),
+            url: text(&it["url"]),
+            topics: map(&it["topics"], text),
+            token: it["token"].as_str().map(Secret::new),
+        };
         Some(match decode_line(line)? {
-            ("ready", it) => Report::Ready(ReadyInfo {
-                line: text(&it["line"]),
-                url: text(&it["url"]),
-                topics: map(&it["topics"], text),
-                token: it["token"].as_str().map(Secret::new),
-            }),
+            ("bound", it) => Report::Bound(info(it)),
+            ("ready", it) => Report::Ready(info(it)),
             ("alive", loggers) => Report::Alive(list(&loggers)),
             ("signalled", _) => Report::Signalled,
             ("failed", reason) => Report::Failed(text(&reason)),

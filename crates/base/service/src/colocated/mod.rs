@@ -28,8 +28,9 @@ pub struct ColocatedService {
     pub is_parallel: bool,
     /// The environment variable with the JVM options of the equivalent Java service.
     pub java_options: Option<&'static str>,
-    /// Starts the service on the current runtime and waits until it is ready. Use a non-inlined
-    /// function: a closure would compile the whole service into the binary crate.
+    /// Starts the service on the current runtime and waits until it is ready. It calls
+    /// [`child::report_bound`] before it needs Kafka. Use a non-inlined function: a closure would
+    /// compile the whole service into the binary crate.
     pub start: fn(ServiceContext) -> Pending<'static, Result<RunningService, String>>,
 }
 
@@ -39,13 +40,15 @@ pub struct ServiceContext {
     pub bootstrap_servers: String,
     /// The service's listen address, as `HOST:PORT`. An empty host means all interfaces.
     pub listen: String,
-    /// Set if the broker runs with `--secure`.
+    /// The host to advertise to other instances, if it is the broker's.
+    pub broker_host: Option<String>,
+    /// Set if the service inherits the security of its node.
     pub security: Option<Security>,
     /// The user's properties for this service. They take precedence.
     pub properties: Properties,
     /// Whether the service runs in a container, and so reads its config from environment variables.
     pub in_container: bool,
-    /// The URLs of the services that have started before this one, by their names.
+    /// The URLs of the services that have opened their ports before this one, by their names.
     pub siblings: Properties,
     /// The internal topics of the services that started earlier.
     pub sibling_topics: Properties,
@@ -74,7 +77,7 @@ impl ServiceContext {
             .unwrap_or(&self.listen);
         format!(
             "{}://{listen}",
-            if self.security.is_some() {
+            if self.security.as_ref().is_some_and(|it| !it.tls.is_empty()) {
                 "https"
             } else {
                 "http"
@@ -87,7 +90,7 @@ impl ServiceContext {
         if self.in_container {
             return Ok(variables::properties(prefix));
         }
-        if self.security.is_none() {
+        if self.security_with_users().is_none() {
             securing::check_unread_variables(
                 prefix,
                 &self.properties,
@@ -97,15 +100,21 @@ impl ServiceContext {
         Ok(Properties::new())
     }
 
-    /// Returns the default users under `--secure`. The service's properties can override them.
+    /// Returns the inherited security, if the cluster has users with passwords.
+    pub fn security_with_users(&self) -> Option<&Security> {
+        self.security.as_ref().filter(|it| !it.logins.is_empty())
+    }
+
+    /// Returns the cluster's users, if it has any. The service's properties can override them.
     pub fn users(&self) -> anyhow::Result<Option<Users>> {
         let Some(Security {
             client,
+            logins,
             rules,
             user,
             password,
             ..
-        }) = &self.security
+        }) = self.security_with_users()
         else {
             return Ok(None);
         };
@@ -115,7 +124,7 @@ impl ServiceContext {
             self.bootstrap_servers.clone(),
         );
         users.add(user, password.clone());
-        users.add_cluster(ClusterUsers::new(client, rules)?);
+        users.add_cluster(ClusterUsers::new(client, logins.clone(), rules)?);
         Ok(Some(users))
     }
 }
@@ -125,11 +134,16 @@ impl ServiceContext {
 pub struct Security {
     /// The client properties for connecting to the broker.
     pub client: Properties,
-    /// The `ssl.*` properties of the service's port.
+    /// The client properties, without credentials, of the listener that checks passwords. Empty if
+    /// no listener does.
+    pub logins: Properties,
+    /// The `ssl.*` properties of the service's port. Empty if the node has no TLS.
     pub tls: Properties,
+    /// The `ssl.*` properties with which a client verifies the ports of the other services.
+    pub trust: Properties,
     /// The properties of the broker's authorizer.
     pub rules: Properties,
-    /// The super user as which the service authenticates.
+    /// The user as which the node and its services log in to each other's ports.
     pub user: String,
     pub password: Secret,
 }

@@ -1,11 +1,12 @@
 //! The HTTP server behind every HTTP port. It enforces the security checks and limits, so no API
-//! can omit one. This file serves connections, `slots` limits them, and `requests` checks each
-//! request. Every port also serves [`crate::endpoint`].
+//! can omit one. This file serves connections, `slots` limits them, `requests` checks each request,
+//! and `renewal` reloads certificates. Every port also serves [`crate::endpoint`].
 //!
 //! Invariant: a request is authenticated before its body is read.
 //! Invariant: a modifying request runs to completion, even if its client disconnects.
 
 mod http2;
+mod renewal;
 mod requests;
 mod slots;
 
@@ -42,6 +43,10 @@ use crate::routes::Rules;
 use crate::shares::FairQuota;
 use crate::streamed::OutgoingBody;
 use crate::throttle::Throttle;
+
+/// Marks a request that only tests whether a server asks for a login. The expected 401 is not
+/// logged, provided that the request is a read without credentials.
+pub const LOGIN_PROBE_HEADER: &str = "ottla-login-probe";
 
 const MAX_HEAD_BYTES: usize = 64 << 10;
 /// Bounds memory, because each unauthenticated connection may buffer a request head.
@@ -243,6 +248,11 @@ impl Server {
     }
 
     async fn accept(self: Arc<Self>, Listener { socket, tls }: Listener) {
+        let mut renewal = JoinSet::new();
+        if let Some(tls) = tls.clone() {
+            renewal.spawn(renewal::reload_certificates(self.options.name, tls));
+        }
+
         let mut connections = JoinSet::new();
         let accepting = async {
             loop {

@@ -14,7 +14,7 @@ use ottla_wire::protocol::acls::AclOperation;
 use tokio::time::timeout;
 
 use super::slots::Lease;
-use super::{Client, Server, http2};
+use super::{Client, LOGIN_PROBE_HEADER, Server, http2};
 use crate::caller::Caller;
 use crate::endpoint;
 use crate::logins::AuthError;
@@ -122,12 +122,18 @@ impl Server {
             .filter(|_| rules.effect != Effect::Reads)
             .map_or(path, |target| target.as_str());
         let login = request.headers().get(header::AUTHORIZATION).cloned();
+        let is_login_probe = login.is_none()
+            && method == Method::GET
+            && request.headers().contains_key(LOGIN_PROBE_HEADER);
         let stranger = Caller::new(
             self.options.name,
             client.address.ip(),
             format!("{method} {target}"),
             login,
         );
+        if is_login_probe {
+            stranger.skip_denial_log();
+        }
         let (caller, lease) = match self.admit(&request, client, rules, stranger.clone()).await {
             Ok(admitted) => admitted,
             Err(refusal) => {

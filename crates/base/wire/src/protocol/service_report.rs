@@ -14,7 +14,8 @@ pub enum State {
     Running,
     /// The process is running, but does not respond to the node.
     Silent,
-    /// The service's process has exited, and its replacement is not ready yet.
+    /// The service's process has exited and its replacement is not ready yet, or it is slow to
+    /// start.
     Restarting,
 }
 
@@ -29,7 +30,7 @@ pub struct ServiceReport {
     /// The service's name, as passed to `--with`.
     pub name: String,
     pub state: State,
-    /// The number of times the process has exited since the node started.
+    /// The number of times the process has exited since the service first became ready.
     pub ends: u64,
     /// The time (epoch milliseconds) and reason of the last exit.
     pub last_end: Option<(i64, String)>,

@@ -17,6 +17,7 @@ use ottla_security::secret::Secret;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
+use ottla_service::advertised::advertised_host;
 use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
 use ottla_service::rest_config::listeners::{default_host, default_urls};
@@ -362,10 +363,10 @@ impl RestConfig<'_> {
                     .parse()
                     .is_ok_and(|address: IpAddr| address.is_unspecified()) =>
             {
-                rustix::system::uname()
-                    .nodename()
-                    .to_string_lossy()
-                    .into_owned()
+                advertised_host(
+                    scheme == "https",
+                    self.text("bootstrap.servers").unwrap_or_default(),
+                )
             }
             None => own.host.clone(),
         };

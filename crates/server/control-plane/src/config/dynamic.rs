@@ -698,6 +698,7 @@ pub(super) fn is_static(name: &str) -> bool {
         || super::backup::CONFIG_NAMES.contains(&name)
         || super::scrub::CONFIG_NAMES.contains(&name)
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
+        || name == super::SERVICES
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT
         || name == ottla_security::internal::INITIAL_USERS_FILE

@@ -70,6 +70,9 @@ use crate::config::authorizer as access_settings;
 /// it as a plug-in config.
 #[doc(hidden)]
 pub const METRICS_LISTENER: &str = "metrics.listener";
+/// The services that `ottla serve` runs beside the node, in the syntax of `--with`. Not in Kafka.
+#[doc(hidden)]
+pub const SERVICES: &str = "ottla.services";
 /// Validates compressed batches by their header alone. Not in Kafka.
 const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
 /// How long a file call may take before its directory fails. Not in Kafka.
@@ -887,6 +890,7 @@ fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [
         METRICS_LISTENER,
+        SERVICES,
         TRUST_COMPRESSED_BATCHES,
         HANG_TIMEOUT,
         DEATH_WATCH_ENABLE,

@@ -2,16 +2,14 @@
 //! [`ottla_service::metrics_port`] is the HTTP server.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use ottla_control_plane::config::{
     BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol,
 };
 use ottla_data_plane::context::{Broker, Node};
 use ottla_log::internal::with_stall_protection;
-use ottla_security::settings::{SettingError, Settings};
 use ottla_security::tls::ServerTls;
-use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_server_common::tasks::boxed;
 use ottla_service::endpoint::{self, Failure, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::metrics_port::{self, MetricsSecurity};
@@ -19,13 +17,10 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use super::readiness;
 use super::scrape::{self, ScrapeTarget};
-
-/// How often the TLS key and certificate files are reloaded.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The parts of a node that the endpoint reports on. Each is set once it has started.
 pub(crate) struct MetricsSources {
@@ -84,30 +79,7 @@ impl MetricsSources {
                 listeners,
             )));
         }
-        if let Some((tls, settings)) = self.guard.tls.clone().zip(self.config.tls.clone()) {
-            tasks.spawn(boxed(reload_certificates(tls, settings)));
-        }
         tasks
-    }
-}
-
-/// Periodically reloads the TLS keys and certificates for new connections.
-async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
-    let mut logged: Option<SettingError> = None;
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let (tls, settings) = (Arc::clone(&tls), settings.clone());
-        let Ok(reloaded) = spawn_blocking(move || tls.reload(&settings)).await else {
-            return;
-        };
-        match &reloaded {
-            Ok(true) => info!("{METRICS_LISTENER} uses its new certificates"),
-            Err(error) if logged.as_ref() != Some(error) => {
-                warn!("{METRICS_LISTENER} keeps its certificates: {error}")
-            }
-            Ok(false) | Err(_) => {}
-        }
-        logged = reloaded.err();
     }
 }
 

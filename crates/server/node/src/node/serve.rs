@@ -1,8 +1,8 @@
 //! `ottla serve`: runs a node from the command line.
 //!
 //! Standard output gets one line when the node is ready, one with connection details under
-//! `--secure`, and one per `--with` service. Everything else goes to standard error. A startup
-//! failure prints a one-line reason and exits with code 1.
+//! `--secure`, and one per service when that is ready. Everything else goes to standard error. A
+//! startup failure prints a one-line reason and exits with code 1.
 
 pub(super) mod advice;
 pub(crate) mod check;
@@ -100,7 +100,7 @@ pub(crate) fn main_with(
     );
     match logging
         .map_err(anyhow::Error::msg)
-        .and_then(|()| run(options, open_validator, read_topics))
+        .and_then(|()| run(options, colocated_services, open_validator, read_topics))
     {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -112,6 +112,7 @@ pub(crate) fn main_with(
 
 fn run(
     mut options: Options,
+    colocated_services: &[ColocatedService],
     open_validator: ValidatorFactory,
     read_topics: ReadTopics,
 ) -> anyhow::Result<()> {
@@ -125,7 +126,7 @@ fn run(
         );
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
-    services::take_from_file(&mut options.services, &mut file)?;
+    options.take_services(colocated_services, &mut file)?;
     let secured = options
         .secure
         .then(|| SecureSetup::node(&options, &mut file.properties))
@@ -261,12 +262,14 @@ async fn serve(
         return Ok(());
     };
     drop(bar);
-    // Start the services first, because scripts treat the node's ready line as "all ready".
+    // Open the services' ports first, because scripts call them after the node's ready line.
+    let current = server.config();
     let mut colocated_services = RunningServices::default();
     let host = Host {
         bootstrap_servers: server.address(),
+        addresses: &server.addresses,
         certificates: secured.map(|secured| &secured.directory),
-        properties: config.originals(),
+        config: &current,
         json_log: options.json_log,
     };
     let starting = async {

@@ -8,6 +8,7 @@
 //!
 //! Shutdown order: hand over leadership, then close client connections, the quorum and the logs.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -69,6 +70,8 @@ pub struct Server {
     metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
     address: String,
+    /// The advertised `host:port` of each broker listener, by its name.
+    pub(super) addresses: BTreeMap<String, String>,
     /// The users whose generated password no longer worked at startup.
     pub(super) outdated_logins: Vec<String>,
     /// The task that serves the controller listeners.
@@ -191,6 +194,10 @@ impl Server {
             brokers: advertised,
             controller,
         } = endpoints::advertised(&config, &ports).await;
+        let addresses = advertised
+            .iter()
+            .map(|it| (it.name.clone(), host_and_port(&it.host, it.port)))
+            .collect();
         let address = advertised
             .first()
             .map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
@@ -281,6 +288,7 @@ impl Server {
             hung_disks,
             metadata_without_space,
             address: address.unwrap_or_default(),
+            addresses,
             outdated_logins: Vec::new(),
             controllers,
             _background_tasks: tasks,
@@ -382,6 +390,11 @@ impl Server {
     /// Returns the `host:port` to which clients connect.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Returns the node's settings, with the dynamic ones.
+    pub(super) fn config(&self) -> Arc<BrokerConfig> {
+        self.node.config()
     }
 
     pub fn cluster_id(&self) -> &str {

@@ -150,6 +150,14 @@ fn check_services(facts: &Snapshot) -> Check {
             utc_text(ended_ms)
         );
         match state {
+            State::Restarting if *ends == 0 => {
+                let colon = if cause.is_empty() { "" } else { ": " };
+                check.fail(
+                    "serviceDown",
+                    format!("{name} has not started yet{colon}{cause}"),
+                    "read the node's log; the node keeps starting it",
+                );
+            }
             State::Restarting => {
                 check.fail(
                     "serviceDown",

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SERVICES};
 use ottla_control_plane::quorum::refusal::Refusal;
 use ottla_control_plane::quorum::{Quorum, StoredMetadata};
 use ottla_control_plane::schema_validation::registry;
@@ -173,7 +173,13 @@ impl Check {
                 EarlyExit::Mistake(text) => anyhow!(text),
                 EarlyExit::Help(help) => help.into(),
             })?;
-            let file = options.properties(None)?;
+            let mut file = options.properties(None)?;
+            // These settings are not the node's. Each service checks its own when it starts.
+            if file.properties.contains_key(SERVICES) {
+                let prefixes = ["schema-registry.", "connect.", "sql.", "ui."];
+                file.properties
+                    .retain(|key, _| !prefixes.iter().any(|it| key.starts_with(it)));
+            }
             Ok((options, file))
         })?;
         loop {

@@ -47,7 +47,7 @@ pub(super) struct Options {
     pub(super) until_stdin_ends: bool,
     /// The size of a cluster to run on this machine; `None` for one node.
     pub(super) nodes: Option<u16>,
-    /// The services of `--with`.
+    /// The services of `--with`, and of `ottla.services` once the file is read.
     pub(super) services: Vec<ChosenService>,
 }
 
@@ -281,6 +281,17 @@ impl Options {
                 .get_one::<String>("log-format")
                 .is_some_and(|format| format == "json"),
         }
+    }
+
+    /// Adds the services that `ottla.services` lists, and moves their settings out of the file.
+    pub(super) fn take_services(
+        &mut self,
+        known: &[ColocatedService],
+        file: &mut PropertiesFile,
+    ) -> anyhow::Result<()> {
+        let listen = self.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
+        services::add_listed(known, &mut self.services, listen, &file.properties)?;
+        services::take_from_file(&mut self.services, file)
     }
 
     pub(super) fn has_file(&self) -> bool {

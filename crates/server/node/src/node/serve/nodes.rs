@@ -18,6 +18,7 @@ use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
 use ottla_wire::common::escape::shell_word;
+use ottla_wire::common::properties;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::service_report;
@@ -203,9 +204,7 @@ async fn supervise(
                     addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
                     if addresses.len() == nodes.len() {
                         let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
-                        let (certificates, properties) = (secured.map(|secured| &secured.directory), &options.overridden());
-                        let host = Host { bootstrap_servers: &all, certificates, properties, json_log: options.json_log };
-                        let starting = services.start(&options.services, host);
+                        let starting = start_services(&mut services, options, &nodes[0], &all, secured);
                         tokio::select! {
                             biased;
                             started = starting => if started.is_err() { break started },
@@ -243,6 +242,28 @@ async fn supervise(
     services.stop().await;
     stop_sequentially(running, &mut happened).await;
     result
+}
+
+/// Starts the services with the settings of one node, whose security is that of all nodes.
+async fn start_services(
+    services: &mut RunningServices,
+    options: &Options,
+    node: &PlannedNode,
+    bootstrap_servers: &str,
+    secured: Option<&SecureSetup>,
+) -> anyhow::Result<()> {
+    let mut all = properties::read(&std::fs::read(node.properties_file())?)?.properties;
+    all.extend(options.overridden());
+
+    let (addresses, config) = (BTreeMap::new(), super::parse_config(&all)?);
+    let host = Host {
+        bootstrap_servers,
+        addresses: &addresses,
+        certificates: secured.map(|secured| &secured.directory),
+        config: &config,
+        json_log: options.json_log,
+    };
+    services.start(&options.services, host).await
 }
 
 /// Points schema validation at the co-located registry, unless another registry is configured.

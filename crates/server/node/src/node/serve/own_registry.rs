@@ -23,20 +23,19 @@ const SEPARATOR: &str = "\0";
 /// The settings, as the text of a properties file.
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
-/// Publishes the ready registry's connection settings.
+/// Publishes the registry's connection settings, once its port is open.
 pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     let mut settings = BTreeMap::from([(REGISTRY_URL.to_owned(), url)]);
     if let Some(Security {
-        client,
+        trust,
         user,
         password,
         ..
     }) = security
     {
-        let trust = client
-            .iter()
-            .filter(|(name, _)| name.starts_with("ssl.truststore."));
-        settings.extend(trust.map(|(name, value)| (format!("confluent.{name}"), value.clone())));
+        let prefixed =
+            |(name, value): (&String, &String)| (format!("confluent.{name}"), value.clone());
+        settings.extend(trust.iter().map(prefixed));
         settings.insert(
             "confluent.basic.auth.user.info".to_owned(),
             format!("{user}:{}", password.expose()),
@@ -52,7 +51,7 @@ pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     SETTINGS.get_or_init(|| settings.iter().map(line).collect());
 }
 
-/// Returns the registry settings as a line for a node's standard input, once the registry is ready.
+/// Returns the registry settings as a line for a node's standard input, once they are known.
 pub(super) fn settings_line() -> Option<String> {
     SETTINGS
         .get()

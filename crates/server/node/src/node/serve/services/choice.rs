@@ -1,12 +1,16 @@
-//! Parses `--with`: the selected services, their listen addresses and their properties.
+//! Parses `--with` and `ottla.services`: the selected services, their listen addresses and their
+//! properties.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 
 use clap::{Arg, ArgAction, Command};
+use ottla_control_plane::config::SERVICES;
 use ottla_service::colocated::ColocatedService;
+use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::securing;
+use ottla_service::variables;
 use ottla_wire::common::properties::PropertiesFile;
 
 use crate::node::serve::own_registry;
@@ -55,6 +59,8 @@ pub(in crate::node::serve) struct ChosenService {
     listen: String,
     /// Whether the service was requested by name, rather than through `all`.
     is_named: bool,
+    /// Whether `ottla.services` lists the service.
+    pub(super) is_listed: bool,
     pub(super) properties: BTreeMap<String, String>,
 }
 
@@ -130,10 +136,44 @@ pub(in crate::node::serve) fn choose(
             colocated: *colocated,
             listen,
             is_named,
+            is_listed: false,
             properties,
         });
     }
     Ok(chosen)
+}
+
+/// Adds the services of `ottla.services` to those of `--with`. If `--with` names one of them, its
+/// address applies.
+pub(in crate::node::serve) fn add_listed(
+    known: &[ColocatedService],
+    chosen: &mut Vec<ChosenService>,
+    listen: &str,
+    properties: &BTreeMap<String, String>,
+) -> anyhow::Result<()> {
+    let words = Keys(properties.clone()).list(SERVICES).unwrap_or_default();
+    let listed = choose(known, &words, listen, &mut Vec::new())
+        .map_err(|problem| anyhow::anyhow!(problem.replacen("--with", SERVICES, 1)))?;
+
+    for mut service in listed {
+        let name = service.colocated.name;
+        if let Some(given) = chosen.extract_if(.., |it| it.colocated.name == name).next() {
+            if given.is_named {
+                service = given;
+            } else {
+                service.properties = given.properties;
+            }
+        }
+        service.is_listed = true;
+        chosen.push(service);
+    }
+
+    chosen.sort_by_key(|service| {
+        known
+            .iter()
+            .position(|it| it.name == service.colocated.name)
+    });
+    Ok(())
 }
 
 pub(in crate::node::serve) fn has_registry(chosen: &[ChosenService]) -> bool {
@@ -143,6 +183,23 @@ pub(in crate::node::serve) fn has_registry(chosen: &[ChosenService]) -> bool {
 }
 
 impl ChosenService {
+    /// Returns whether the user has set a key that contains one of `parts`: as a property, or in
+    /// the service's environment variables or Java options.
+    pub(super) fn sets(&self, parts: &[&str], in_container: bool) -> bool {
+        let prefix = self.colocated.name.replace('-', "_").replace("sql", "ksql") + "_";
+        let variables = variables::properties(&prefix.to_uppercase());
+        let options = self
+            .colocated
+            .java_options
+            .and_then(|name| std::env::var(name).ok());
+
+        self.properties
+            .keys()
+            .chain(variables.keys().filter(|_| in_container))
+            .chain(&options)
+            .any(|text| parts.iter().any(|part| text.contains(part)))
+    }
+
     /// Returns the service's listen address, plus its default port if that port was already in use.
     pub(super) fn place(&self, in_container: bool) -> (String, Option<&str>) {
         let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else {
@@ -173,8 +230,9 @@ impl ChosenService {
     }
 }
 
-/// Moves a service's security settings from the node's properties file to the service. Its other
-/// keys are ignored, because changing e.g. `connect.group.id` would orphan its stored state.
+/// Moves a service's settings from the node's properties file to the service. Unless
+/// `ottla.services` lists it, only its security settings apply: earlier releases ignored the
+/// others, and changing e.g. `connect.group.id` would orphan its stored state.
 pub(in crate::node::serve) fn take_from_file(
     chosen: &mut [ChosenService],
     file: &mut PropertiesFile,
@@ -188,7 +246,8 @@ pub(in crate::node::serve) fn take_from_file(
         {
             match &key[prefix.len()..] {
                 short
-                    if securing::is_security_key(short)
+                    if service.is_listed
+                        || securing::is_security_key(short)
                         || short.starts_with("config.providers") =>
                 {
                     drop(own.insert(short.to_owned(), value))
@@ -220,7 +279,8 @@ pub(in crate::node::serve) fn take_from_file(
         }
         if !idle.is_empty() {
             file.warnings.push(format!(
-                "{}: no effect in the node's file; set each with --override KEY=VALUE",
+                "{}: no effect in the node's file; set each with --override KEY=VALUE, or list the \
+                 service in {SERVICES}",
                 idle.join(", ")
             ));
         }
@@ -275,6 +335,29 @@ mod tests {
             Err("--with takes one or all, not 'two'".to_owned())
         );
         assert!(listen_addresses(&["one=x"], ":0").is_err());
+    }
+
+    #[test]
+    fn a_listed_service_takes_all_its_keys_and_yields_only_to_a_named_address() {
+        for (with, listen) in [
+            (None, ":7"),
+            (Some("all"), ":7"),
+            (Some("one=8"), "localhost:8"),
+        ] {
+            let mut file = PropertiesFile::default();
+            for (key, value) in [(SERVICES, " one=:7"), ("one.group.id", "g")] {
+                file.properties.insert(key.to_owned(), value.to_owned());
+            }
+            let words = Vec::from_iter(with.map(str::to_owned));
+            let mut chosen = choose(&KNOWN, &words, "localhost:1", &mut Vec::new()).unwrap();
+
+            add_listed(&KNOWN, &mut chosen, "localhost:1", &file.properties).unwrap();
+            take_from_file(&mut chosen, &mut file).unwrap();
+
+            assert_eq!(chosen.len(), 1);
+            assert_eq!(chosen[0].listen, listen);
+            assert_eq!(chosen[0].properties["group.id"], "g");
+        }
     }
 
     #[test]

@@ -1,29 +1,31 @@
 //! `ottla serve --with NAME`: co-located services, which start after the node and stop before it.
-//! [`choice`] parses the option, and [`supervisor`] keeps each process running.
+//! [`choice`] parses the option, [`security`] derives what they inherit from the node, and
+//! [`supervisor`] keeps each process running.
 //!
 //! Invariant: a service shares no descriptor, thread or memory with the broker.
+//! Invariant: only a service's settings and ports can stop the node or delay its ready line.
 
 mod choice;
+mod security;
 mod supervisor;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, anyhow};
-use ottla_security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, SUPER_USERS};
-use ottla_security::certificates::{ADMIN, Directory};
-use ottla_security::internal::NODE_USER;
-use ottla_service::cluster_users::with_user_credentials;
-use ottla_service::colocated::{Security, ServiceContext};
+use ottla_control_plane::config::BrokerConfig;
+use ottla_security::certificates::Directory;
+use ottla_service::colocated::ServiceContext;
 use ottla_service::loggers::LogFormat;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, timeout_at};
 
-pub(super) use self::choice::{ChosenService, add_option, choose, has_registry, take_from_file};
+pub(super) use self::choice::{
+    ChosenService, add_listed, add_option, choose, has_registry, take_from_file,
+};
 use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
-use ottla_wire::common::properties;
 
 use self::supervisor::Supervisor;
 use super::own_registry;
@@ -31,14 +33,35 @@ use super::own_registry;
 /// The shutdown timeouts per service and for all services together.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const TOTAL_STOP_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a ready line waits for earlier services that have not failed. The fixed order lets a
+/// script wait for the last line only.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node's settings that co-located services need.
 pub(super) struct Host<'a> {
+    /// The addresses of the first listener.
     pub(super) bootstrap_servers: &'a str,
+    /// The address of each listener by its name. It is empty if there is only one listener.
+    pub(super) addresses: &'a BTreeMap<String, String>,
     /// The certificates of `--secure`.
     pub(super) certificates: Option<&'a Directory>,
-    pub(super) properties: &'a BTreeMap<String, String>,
+    pub(super) config: &'a BrokerConfig,
     pub(super) json_log: bool,
+}
+
+/// Returns the host of the first `HOST:PORT` in a list.
+fn first_host(addresses: &str) -> &str {
+    let first = addresses
+        .split(',')
+        .next()
+        .and_then(|it| it.rsplit_once(':'));
+    first.map_or("localhost", |(host, _)| host)
+}
+
+/// Replaces a URL's wildcard address with a host.
+fn with_host(url: &str, host: &str) -> String {
+    let host = format!("://{host}:");
+    url.replace("://0.0.0.0:", &host).replace("://[::]:", &host)
 }
 
 struct SupervisedService {
@@ -50,12 +73,14 @@ struct SupervisedService {
 #[derive(Default)]
 pub(super) struct RunningServices {
     services: Vec<SupervisedService>,
-    ready_lines: Vec<String>,
+    /// Each service's ready line, and a note to append to it.
+    ready_lines: Vec<(watch::Receiver<Option<String>>, String)>,
     /// The supervisors' runtime, and its shutdown signal.
     thread: Option<(Handle, oneshot::Sender<()>)>,
 }
 
 impl RunningServices {
+    /// Returns when every service has accepted its settings and opened its ports.
     pub(super) async fn start(
         &mut self,
         chosen: &[ChosenService],
@@ -74,56 +99,61 @@ impl RunningServices {
         // Spawn all processes at once. Each then waits for its signal to start serving.
         let mut turns = Vec::new();
         for service in chosen {
-            let ((begin, begun), (told, ready), (stop, stopped)) =
+            let ((begin, begun), (told, bound), (stop, stopped)) =
                 (oneshot::channel(), oneshot::channel(), oneshot::channel());
+            let (ready, ready_line) = watch::channel(None);
+            let supervisor = Supervisor::new(service.colocated.name, format);
             let supervisor = self
                 .runtime()?
-                .spawn(Supervisor::new(service.colocated.name, format).run(begun, told, stopped));
+                .spawn(supervisor.run(begun, told, ready, stopped));
             self.services.push(SupervisedService { stop, supervisor });
-            turns.push((service, begin, ready));
+            turns.push((service, begin, bound, ready_line));
         }
-        for (service, begin, ready) in turns {
+
+        for (service, begin, bound, ready_line) in turns {
             let (name, (listen, taken)) =
                 (service.colocated.name, service.place(shared.in_container));
-            let security = host
-                .certificates
-                .map(|directory| security(directory, host.properties))
-                .transpose()?;
-            let _ = begin.send(ServiceContext {
+            let mut context = ServiceContext {
                 listen,
-                security: security.clone(),
                 properties: service.properties.clone(),
                 ..shared.clone()
-            });
-            let ready = ready
+            };
+            host.configure(service, chosen, &mut context)
+                .context(name)?;
+
+            let _ = begin.send(context.clone());
+            let bound = bound
                 .await
                 .context("the service supervisor thread exited")?
                 .map_err(|problem| anyhow!("{name}: {problem}"))?;
+
             let note = taken
                 .map(|port| format!(" (a free port, because {port} is taken)"))
                 .unwrap_or_default();
-            self.ready_lines.push(ready.line + &note);
-            shared.siblings.insert(name.to_owned(), ready.url);
-            shared.sibling_topics.extend(ready.topics);
+            self.ready_lines.push((ready_line, note));
+            // Only a generated certificate is known to be valid for localhost.
+            let url = match &context.broker_host {
+                Some(broker)
+                    if bound.url.starts_with("https://") && !host.has_generated_certificates() =>
+                {
+                    with_host(&bound.url, broker)
+                }
+                _ => bound.url,
+            };
+            shared.siblings.insert(name.to_owned(), url);
+            shared.sibling_topics.extend(bound.topics);
             if let Some(url) = shared
                 .sibling(name)
                 .filter(|_| name == own_registry::SERVICE)
             {
-                own_registry::publish_settings(url, security.as_ref());
+                own_registry::publish_settings(url, context.security.as_ref());
             }
         }
+
         if let Some(directory) = host.certificates {
             // Clients reach a service that listens on all addresses under the broker's name.
-            let broker = host
-                .bootstrap_servers
-                .split(',')
-                .next()
-                .and_then(|address| address.rsplit_once(':'));
-            let advertised = format!("://{}:", broker.map_or("localhost", |(name, _)| name));
             for url in shared.siblings.values_mut() {
-                *url = url
-                    .replace("://0.0.0.0:", &advertised)
-                    .replace("://[::]:", &advertised);
+                *url = with_host(url, first_host(host.bootstrap_servers));
             }
             shared.siblings.retain(|_, url| url.starts_with("https://"));
             directory.set_services(shared.siblings)?;
@@ -149,10 +179,27 @@ impl RunningServices {
         Ok(self.thread.insert((handle, end)).0.clone())
     }
 
-    pub(super) fn print_ready(&self) {
-        for line in &self.ready_lines {
-            let _ = writeln!(std::io::stdout(), "{line}");
-        }
+    /// Prints each service's line when it is ready, without waiting for that.
+    pub(super) fn print_ready(&mut self) {
+        let lines = std::mem::take(&mut self.ready_lines);
+        let deadline = Instant::now() + ORDER_TIMEOUT;
+
+        tokio::spawn(async move {
+            for (mut line, note) in lines {
+                let _ = timeout_at(deadline, line.changed()).await;
+                let is_ready = line.borrow().is_some();
+
+                let printing = tokio::spawn(async move {
+                    let text = line.wait_for(Option::is_some).await.map(|it| it.clone());
+                    if let Ok(Some(text)) = text {
+                        let _ = writeln!(std::io::stdout(), "{text}{note}");
+                    }
+                });
+                if is_ready {
+                    let _ = printing.await;
+                }
+            }
+        });
     }
 
     pub(super) async fn stop(self) {
@@ -162,43 +209,4 @@ impl RunningServices {
             let _ = supervisor.await;
         }
     }
-}
-
-/// Returns a service's security settings: the node's certificate and identity.
-fn security(directory: &Directory, node: &BTreeMap<String, String>) -> anyhow::Result<Security> {
-    let file = directory.user_folder(ADMIN).join("client.properties");
-    let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let client = properties::read(&bytes)?.properties;
-    // An overridden list of PLAIN users may have only the administrator.
-    let lists = |user: &str| {
-        node.iter().any(|(key, list)| {
-            key.ends_with(".plain.sasl.jaas.config") && list.contains(&format!("user_{user}"))
-        })
-    };
-    let user = if lists(ADMIN) && !lists(NODE_USER) {
-        ADMIN
-    } else {
-        NODE_USER
-    };
-    let password = directory
-        .password(user)
-        .with_context(|| format!("{user} has no password"))?
-        .clone();
-    let client = with_user_credentials(&client, user, &password, "PLAIN");
-    let mut tls = properties::parse(&directory.node_security())?;
-    let rule = |key: &str| Some((key.to_owned(), node.get(key).or(tls.get(key))?.clone()));
-    let mut rules = BTreeMap::new();
-    rules.extend(
-        [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND]
-            .into_iter()
-            .filter_map(rule),
-    );
-    tls.retain(|key, _| key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore."));
-    Ok(Security {
-        client,
-        tls,
-        rules,
-        user: user.to_owned(),
-        password,
-    })
 }

@@ -28,9 +28,13 @@ use crate::service_states;
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// The uptime after which the restart backoff is reset.
 const BACKOFF_RESET_UPTIME: Duration = Duration::from_secs(60);
+/// After this many failures in a row, a failure is logged only if its cause is new.
+const LOGGED_FAILURES: u32 = 5;
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Missed pings before a service is unresponsive. Not a timeout, as the node may be paused too.
 const SILENT_AFTER_PINGS: u32 = 3;
+/// The pings after which a service that is still starting is reported.
+const SLOW_AFTER_PINGS: u32 = 15;
 const KILL_AFTER_PINGS: u32 = 30;
 /// The timeout for a process to acknowledge a stop command, or to exit after being killed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -38,6 +42,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Levels = watch::Receiver<BTreeMap<String, Option<String>>>;
+type LineSender = watch::Sender<Option<String>>;
+type BoundSender = oneshot::Sender<Result<ReadyInfo, String>>;
 
 struct Process {
     child: Child,
@@ -122,8 +128,10 @@ pub(super) struct Supervisor {
     format: LogFormat,
     process: Option<Process>,
     ready_at: Option<Instant>,
-    /// The channel for reporting the result of the first start. `None` once it is reported.
-    first: Option<oneshot::Sender<Result<ReadyInfo, String>>>,
+    /// Gets the service's URL and topics, or why its settings are invalid. `None` once it has.
+    bound: Option<BoundSender>,
+    /// Gets the ready line, after a `None` for each failed start. Unset once the service has run.
+    ready_line: Option<LineSender>,
 }
 
 impl Supervisor {
@@ -133,18 +141,22 @@ impl Supervisor {
             format,
             process: None,
             ready_at: None,
-            first: None,
+            bound: None,
+            ready_line: None,
         }
     }
 
-    /// Starts the service once its context arrives. A failed first start is not retried.
+    /// Starts the service once its context arrives. Every failure is retried, unless the first
+    /// process fails before it has accepted its settings and opened its ports.
     pub(super) async fn run(
         mut self,
         context: oneshot::Receiver<ServiceContext>,
-        first: oneshot::Sender<Result<ReadyInfo, String>>,
+        bound: BoundSender,
+        ready_line: LineSender,
         stop: oneshot::Receiver<Instant>,
     ) {
-        (self.first, self.process) = (Some(first), Process::start(self.name, self.format).ok());
+        (self.bound, self.ready_line) = (Some(bound), Some(ready_line));
+        self.process = Process::start(self.name, self.format).ok();
         let keeping = async {
             if let Ok(context) = context.await {
                 self.keep(context).await;
@@ -167,12 +179,12 @@ impl Supervisor {
     }
 
     async fn keep(&mut self, mut context: ServiceContext) {
-        let (name, mut failures) = (self.name, 0);
+        let (name, mut failures, mut last_cause) = (self.name, 0, String::new());
         loop {
             let cause = self.run_process(&mut context).await;
             self.process = None;
-            if let Some(first) = self.first.take() {
-                return drop(first.send(Err(cause)));
+            if let Some(bound) = self.bound.take() {
+                return drop(bound.send(Err(cause)));
             }
             if self
                 .ready_at
@@ -181,12 +193,25 @@ impl Supervisor {
             {
                 failures = 0;
             }
-            let pause = RESTART_BACKOFF.exact(failures);
-            error!(
-                "the service {name} has stopped, and starts again in {} ms: {cause}",
-                pause.as_millis()
-            );
-            service_states::record_exit(name, SystemClock::shared().now_ms(), cause);
+
+            let (pause, has_run) = (RESTART_BACKOFF.exact(failures), self.ready_line.is_none());
+            if failures < LOGGED_FAILURES || cause != last_cause {
+                let what = if has_run {
+                    "has stopped"
+                } else {
+                    "could not start"
+                };
+                error!(
+                    "the service {name} {what}, and starts again in {} ms: {cause}",
+                    pause.as_millis()
+                );
+            }
+            last_cause.clone_from(&cause);
+            if let Some(line) = &self.ready_line {
+                let _ = line.send(None);
+            }
+            service_states::record_exit(name, SystemClock::shared().now_ms(), cause, has_run);
+
             sleep(pause).await;
             failures += 1;
         }
@@ -207,6 +232,7 @@ impl Supervisor {
         process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
         process.tell(ServiceCommand::Start(Box::new(context.clone())));
         let (mut pings, mut unanswered, mut failure) = (interval(PING_INTERVAL), 0, None);
+        let mut pinged = 0;
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let report = tokio::select! {
@@ -225,6 +251,11 @@ impl Supervisor {
                         warn!("the service {name} does not answer");
                         service_states::set_state(name, State::Silent);
                     }
+                    if pinged == SLOW_AFTER_PINGS && self.ready_at.is_none() {
+                        warn!("the service {name} is still starting");
+                        service_states::set_state(name, State::Restarting);
+                    }
+                    pinged += 1;
                     unanswered += 1;
                     process.tell(ServiceCommand::Ping);
                     continue;
@@ -239,15 +270,16 @@ impl Supervisor {
             }
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
+                Some(Report::Bound(bound)) => on_bound(&mut self.bound, context, bound),
                 Some(Report::Ready(ready)) => {
-                    keep_address(context, &ready);
                     self.ready_at = Some(Instant::now());
                     service_states::set_state(name, State::Running);
                     process.tell(ServiceCommand::Ping);
-                    match self.first.take() {
-                        Some(first) => drop(first.send(Ok(ready))),
+                    match self.ready_line.take() {
+                        Some(line) => drop(line.send(Some(ready.line.clone()))),
                         None => info!("the service {name} is ready again on {}", ready.url),
                     }
+                    on_bound(&mut self.bound, context, ready);
                 }
                 Some(Report::Signalled) => {
                     sleep(SIGNAL_TIMEOUT).await;
@@ -264,8 +296,8 @@ impl Supervisor {
     }
 }
 
-/// Makes a restarted process reuse this one's port and link.
-fn keep_address(context: &mut ServiceContext, ready: &ReadyInfo) {
+/// Makes a restarted process reuse this one's port and link, and reports the first one's.
+fn on_bound(first: &mut Option<BoundSender>, context: &mut ServiceContext, ready: ReadyInfo) {
     let is_own = ["listeners", "port"]
         .iter()
         .all(|key| !context.properties.contains_key(*key));
@@ -278,4 +310,8 @@ fn keep_address(context: &mut ServiceContext, ready: &ReadyInfo) {
         context.listen = format!("{host}:{port}");
     }
     context.token.clone_from(&ready.token);
+
+    if let Some(first) = first.take() {
+        let _ = first.send(Ok(ready));
+    }
 }
