@@ -202,7 +202,7 @@ class Site:
             retry(lambda id=id: self.read(id, names), f"reads on kafka-{id}")
 
         # These tools find a running instance through alice's file.
-        alice = "--command-config alice.properties"
+        alice = "--profile alice"
         for command in ("consume shop-orders", "sql 'SELECT item FROM orders'"):
             assert "lamp" in retry(lambda it=command: self.ask(f"ottla {it} {alice}"), command)
 
@@ -250,7 +250,8 @@ def add_user(site):
     site.run("Add a user")
     schema = {"type": "record", "name": "Order", "fields": [{"name": "item", "type": "string"}]}
     (site.home / "order.avsc").write_text(json.dumps(schema))
-    alice = "--command-config alice.properties"
+    site.ask("ottla profile create alice --command-config alice.properties")
+    alice = "--profile alice"
     produce = f"ottla produce shop-orders --create --value-schema order.avsc {alice}"
     retry(lambda: site.ask(f"""echo '{{"item": "lamp"}}' | {produce}"""), "alice's record")
     stream = "CREATE STREAM IF NOT EXISTS orders WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='AVRO')"

@@ -699,6 +699,7 @@ pub(super) fn is_static(name: &str) -> bool {
         || super::scrub::CONFIG_NAMES.contains(&name)
         || config::formatting::NAMES.contains(&name)
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
+        || name == super::SERVICES
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT
         || name == super::INITIAL_USERS_FILE
