@@ -1,13 +1,17 @@
 //! The fetch state of the partitions that one fetcher replicates from one leader. Its only I/O is
-//! to the logs; [`super::fetcher`] has the tasks and connections. Source: `AbstractFetcherThread`.
+//! to the logs; [`super::fetcher`] has the requests. Source: `AbstractFetcherThread`.
+//!
+//! Invariant: a partition is not fetched until its truncation has ended, even if it is assigned
+//! again meanwhile. A late truncation could otherwise remove newly replicated records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::internal::block_for_sync;
+use ottla_log::internal::Task;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{debug, warn};
 
 use super::follower::{EpochEnd, Position, backoff_ms};
@@ -26,6 +30,20 @@ const PROBE_OFFSET: i64 = i64::MAX;
 const SKIP_CHECK_INTERVAL_MS: u64 = 1000;
 /// The longer skip-ahead check interval after two object store failures, to favour replication.
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
+
+/// A leader failure can leave thousands of partitions diverged, and each truncation takes a thread.
+const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
+/// The longest wait of a fetch during a truncation. Interrupting the fetch whenever one ends could
+/// cost a session and a connection each time.
+const TRUNCATION_FETCH_WAIT_MS: u64 = 10;
+
+#[derive(Clone, Copy)]
+enum Truncation {
+    /// To the point of divergence, given the diverging epoch from the leader's response.
+    Diverged(EpochEnd),
+    /// Into the range of the leader's log.
+    Reset { start: i64, end: i64 },
+}
 
 /// The state of a follower's rebuilds from remote storage; see [`super::tier_rebuild`].
 #[derive(Default)]
@@ -111,6 +129,10 @@ pub(crate) struct FetchStates {
     rebuilds: BTreeMap<PartitionKey, Rebuilds>,
     /// The partitions that must finish an fsync before their next fetch.
     syncing: Vec<PartitionKey>,
+    /// The partitions in `truncations`. `None` if the assignment has changed since.
+    truncating: BTreeMap<PartitionKey, Option<Truncation>>,
+    truncations: JoinSet<(PartitionKey, Result<Position, PartitionAppendError>)>,
+    truncation_slots: Arc<Semaphore>,
 }
 
 impl FetchStates {
@@ -124,6 +146,9 @@ impl FetchStates {
             retries: BTreeMap::new(),
             rebuilds: BTreeMap::new(),
             syncing: Vec::new(),
+            truncating: BTreeMap::new(),
+            truncations: JoinSet::new(),
+            truncation_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_TRUNCATIONS)),
         }
     }
 
@@ -155,8 +180,11 @@ impl FetchStates {
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 
-    /// Starts fetching a partition at its log end offset.
+    /// Starts fetching a partition at its log end offset, unless it is being truncated.
     fn begin(&mut self, key: PartitionKey) {
+        if self.truncating.contains_key(&key) {
+            return;
+        }
         let Some(followed) = self.followed.get(&key) else {
             return;
         };
@@ -167,13 +195,17 @@ impl FetchStates {
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.rebuilds.remove(&key);
+        self.truncating.entry(key).and_modify(|it| *it = None);
         self.retries.remove(&key);
         self.session.forget(key);
         self.session.order.remove(&key);
     }
 
-    /// Resumes partitions whose backoff has ended. Returns the milliseconds to the next retry.
+    /// Resumes partitions whose truncation or backoff has ended. Returns the milliseconds until the
+    /// next call is due.
     pub(crate) fn retry(&mut self) -> Option<u64> {
+        self.resume_truncated();
+
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self
             .retries
@@ -185,10 +217,16 @@ impl FetchStates {
             self.retries.remove(&key);
             self.begin(key);
         }
+
+        let awaits_truncation = self
+            .truncating
+            .keys()
+            .any(|key| self.followed.contains_key(key));
         self.retries
             .values()
-            .min()
             .map(|&at_ms| at_ms.saturating_sub(now_ms))
+            .chain(awaits_truncation.then_some(TRUNCATION_FETCH_WAIT_MS))
+            .min()
     }
 
     /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
@@ -238,20 +276,18 @@ impl FetchStates {
                     epoch: data.diverging_epoch.epoch,
                     end_offset: data.diverging_epoch.end_offset,
                 };
-                return unsettled.diverging.push((key, leader));
+                return self.truncate(key, Truncation::Diverged(leader));
             }
             ErrorCode::None => match followed
                 .partition
                 .has_hole(asked.fetch_offset, records_of(data))
             {
                 Ok(true) => {
-                    return unsettled.diverging.push((
-                        key,
-                        EpochEnd {
-                            epoch: asked.last_fetched_epoch,
-                            end_offset: asked.fetch_offset,
-                        },
-                    ));
+                    let hole = EpochEnd {
+                        epoch: asked.last_fetched_epoch,
+                        end_offset: asked.fetch_offset,
+                    };
+                    return self.truncate(key, Truncation::Diverged(hole));
                 }
                 Ok(false) => {
                     if asked.fetch_offset < data.high_watermark
@@ -339,17 +375,56 @@ impl FetchStates {
         }
     }
 
-    /// Resumes fetching after the log was truncated.
-    pub(crate) fn changed(
-        &mut self,
-        key: PartitionKey,
-        position: Result<Position, PartitionAppendError>,
-    ) {
-        let asked = self.session.position(key);
-        self.followed
-            .entry(key)
-            .and_modify(|followed| followed.is_start_settled = false);
-        self.settle(key, require_new_position(asked, position));
+    /// Stops fetching a partition while a blocking thread truncates its log, so that the other
+    /// partitions do not wait for the fsyncs. The partition checks the leader epoch on that thread.
+    fn truncate(&mut self, key: PartitionKey, truncation: Truncation) {
+        let (Some((partition, leader_epoch)), Some(asked)) =
+            (self.followed(key), self.session.position(key))
+        else {
+            return;
+        };
+        self.session.forget(key);
+        self.truncating.insert(key, Some(truncation));
+
+        let truncate = move || match truncation {
+            Truncation::Diverged(leader) => {
+                debug!(
+                    "{}: the leader's epoch {} ends at {}",
+                    partition.topic_partition(),
+                    leader.epoch,
+                    leader.end_offset
+                );
+                partition.truncate_to_leader(leader_epoch, leader)
+            }
+            Truncation::Reset { start, end } => {
+                partition.restart_as_follower(leader_epoch, start, end)
+            }
+        };
+        let slots = Arc::clone(&self.truncation_slots);
+        self.truncations.spawn(Task::new(async move {
+            let _slot = slots.acquire().await;
+            // After a panic the partition backs off, as after any other failure.
+            let panicked = PartitionAppendError::Refused(ErrorCode::UnknownServerError);
+            let result = spawn_blocking(truncate).await.unwrap_or(Err(panicked));
+            (key, require_new_position(asked, result))
+        }));
+    }
+
+    /// Resumes fetching the partitions whose truncation has ended.
+    fn resume_truncated(&mut self) {
+        while let Some(Ok((key, result))) = self.truncations.try_join_next() {
+            let truncation = self.truncating.remove(&key).flatten();
+            if let (Some(truncation), Some(followed)) = (truncation, self.followed.get_mut(&key)) {
+                match truncation {
+                    Truncation::Diverged(_) => followed.is_start_settled = false,
+                    Truncation::Reset { .. } => followed.is_start_settled |= result.is_ok(),
+                }
+                self.settle(key, result);
+            } else {
+                // The result belongs to an earlier assignment.
+                self.begin(key);
+            }
+        }
     }
 
     /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
@@ -359,24 +434,15 @@ impl FetchStates {
         start: Result<i64, ErrorCode>,
         end: Result<i64, ErrorCode>,
     ) {
-        let (Some(followed), Some(asked)) =
-            (self.followed.get_mut(&key), self.session.position(key))
-        else {
+        if self.session.position(key).is_none() {
             return;
-        };
-        let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => require_new_position(
-                Some(asked),
-                block_for_sync(|| {
-                    followed
-                        .partition
-                        .restart_as_follower(followed.leader_epoch, start, end)
-                }),
-            ),
-            (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
-        };
-        followed.is_start_settled |= restarted.is_ok();
-        self.settle(key, restarted);
+        }
+        match (start, end) {
+            (Ok(start), Ok(end)) => self.truncate(key, Truncation::Reset { start, end }),
+            (Err(error), _) | (_, Err(error)) => {
+                self.settle(key, Err(PartitionAppendError::Refused(error)))
+            }
+        }
     }
 
     /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
@@ -464,11 +530,9 @@ fn records_of(data: &PartitionData) -> &[u8] {
         .map_or(&[], |bytes| bytes)
 }
 
-/// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
+/// The partitions that need an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// Partitions that diverge from the leader, with the diverging epoch from its response.
-    pub(crate) diverging: Vec<(PartitionKey, EpochEnd)>,
     /// Partitions whose fetch offset is outside the leader's log.
     pub(crate) out_of_range: Vec<PartitionKey>,
     /// Partitions whose next records may be in remote storage.
@@ -477,11 +541,11 @@ pub(crate) struct FollowUps {
 
 /// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
 fn require_new_position(
-    asked: Option<Position>,
+    asked: Position,
     result: Result<Position, PartitionAppendError>,
 ) -> Result<Position, PartitionAppendError> {
     match result {
-        Ok(position) if Some(position) == asked => {
+        Ok(position) if position == asked => {
             Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange))
         }
         result => result,

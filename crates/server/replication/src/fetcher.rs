@@ -54,7 +54,7 @@ use tokio::task::JoinSet;
 use tracing::{debug, info};
 
 use super::fetch_states::{FetchStates, FollowUps};
-use super::follower::{EpochEnd, backoff_ms};
+use super::follower::backoff_ms;
 use super::host::Host;
 use super::leader_session::{INTERRUPT_FETCH_EPOCH, PartitionKey};
 use super::partition::Partition;
@@ -63,7 +63,6 @@ use super::tier_rebuild::{LeaderClient, RebuildCause, Rebuilder};
 
 /// After working this long, a fetcher yields to other tasks.
 const YIELD_AFTER_MS: u64 = 2;
-const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
 /// The maximum number of a fetcher's connections that wait for abandoned requests.
 const MAX_CONNECTIONS: u32 = 8;
 /// How long a new partition waits for an in-flight fetch that is not a long poll.
@@ -651,9 +650,6 @@ impl Fetcher {
         for (key, cause) in unsettled.tiered {
             self.rebuild(key, cause);
         }
-        for some in unsettled.diverging.chunks(MAX_CONCURRENT_TRUNCATIONS) {
-            self.truncate(some).await;
-        }
         if !unsettled.out_of_range.is_empty() {
             self.restart(unsettled.out_of_range).await;
         }
@@ -698,32 +694,6 @@ impl Fetcher {
                 .or_insert(AssignmentChange::Resume);
             inbox.changed.notify_one();
         }));
-    }
-
-    /// Truncates diverged logs concurrently, because each blocks on the disk and a leader failure
-    /// can leave thousands of partitions diverged.
-    async fn truncate(&mut self, diverging: &[(PartitionKey, EpochEnd)]) {
-        let mut truncations = JoinSet::new();
-        for &(key, leader) in diverging {
-            let Some((partition, leader_epoch)) = self.copies.followed(key) else {
-                continue;
-            };
-            debug!(
-                "{}: the leader's epoch {} ends at {}",
-                partition.topic_partition(),
-                leader.epoch,
-                leader.end_offset
-            );
-            truncations
-                .spawn_blocking(move || (key, partition.truncate_to_leader(leader_epoch, leader)));
-        }
-        while let Some(truncated) = truncations.join_next().await {
-            // A panic in one truncation must not affect the other partitions.
-            let Ok((key, position)) = truncated else {
-                continue;
-            };
-            self.copies.changed(key, position);
-        }
     }
 
     /// Fetches the leader's log start and end offsets for out-of-range partitions, and resets them.

@@ -12,7 +12,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 use ottla_wire::protocol::records::Records;
 use tokio::runtime::{Builder, Runtime};
@@ -150,6 +150,13 @@ impl Fixture {
         copies.take((TOPIC, 0), &data, &mut FollowUps::default());
         assert_eq!(self.log.log_end_offset(), 1);
         copies
+    }
+
+    /// Runs the truncations that `copies` has started, until their partitions are fetched again.
+    fn finish_truncations(&self, copies: &mut FetchStates) {
+        while copies.retry().is_some() {
+            self.runtime.block_on(tokio::task::yield_now());
+        }
     }
 }
 
@@ -300,5 +307,75 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
         it.runtime
             .block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await })
             .expect("flushed");
+    }
+}
+
+fn next_fetch_offset(copies: &FetchStates, index: i32) -> Option<i64> {
+    let position = copies.session.position((TOPIC, index));
+    position.map(|position| position.fetch_offset)
+}
+
+/// Returns the response of a leader that has none of the follower's records.
+fn diverging_response() -> PartitionData {
+    PartitionData {
+        diverging_epoch: EpochEndOffset {
+            epoch: EPOCH,
+            end_offset: 0,
+            ..Default::default()
+        },
+        ..Default::default()
+    }
+}
+
+#[test]
+fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
+    for (is_reset, end_offset) in [(false, 0), (true, 5)] {
+        let [it, other] = [(); 2].map(|()| Fixture::new(LogConfig::default(), 2, &[BROKER, 2]));
+        let _entered = it.runtime.enter();
+        let mut copies = it.copied();
+        copies.follow((TOPIC, 1), Arc::clone(&other.partition), EPOCH);
+
+        let held = it.hold_syncs();
+        if is_reset {
+            copies.restart((TOPIC, 0), Ok(5), Ok(9));
+        } else {
+            copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+        }
+        let data = PartitionData {
+            records: Some(Records::Bytes(batch(0))),
+            ..Default::default()
+        };
+        copies.take((TOPIC, 1), &data, &mut FollowUps::default());
+        assert!(copies.retry().is_some());
+        assert_eq!(next_fetch_offset(&copies, 0), None);
+        assert_eq!(next_fetch_offset(&copies, 1), Some(1));
+        assert_eq!(it.log.log_end_offset(), 1);
+
+        drop(held);
+        it.finish_truncations(&mut copies);
+        assert_eq!(it.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
+    }
+}
+
+#[test]
+fn a_partition_that_is_assigned_again_waits_for_its_truncation_which_a_new_epoch_fences() {
+    for (leader_epoch, end_offset) in [(EPOCH, 0), (EPOCH + 1, 1)] {
+        let it = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
+        let _entered = it.runtime.enter();
+        let mut copies = it.copied();
+        let held = it.hold_syncs();
+        copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+
+        let mut registration = it.partition.registration();
+        Arc::make_mut(&mut registration).leader_epoch = leader_epoch;
+        it.partition.update(&registration);
+        copies.follow((TOPIC, 0), Arc::clone(&it.partition), leader_epoch);
+        assert_eq!(next_fetch_offset(&copies, 0), None);
+
+        drop(held);
+        it.finish_truncations(&mut copies);
+        assert_eq!(it.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
     }
 }
