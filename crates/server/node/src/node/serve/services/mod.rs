@@ -156,8 +156,7 @@ impl RunningServices {
                 *url = with_host(url, first_host(host.bootstrap_servers));
             }
             shared.siblings.retain(|_, url| url.starts_with("https://"));
-            let node_id = host.properties.get("node.id").map_or("", String::as_str);
-            directory.set_services(node_id, shared.siblings)?;
+            directory.set_services(&host.config.node_id.to_string(), shared.siblings)?;
         }
         Ok(())
     }
