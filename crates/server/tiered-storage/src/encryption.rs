@@ -147,7 +147,6 @@ impl Keys {
     }
 }
 
-/// Returns the first block of a PEM file. Like the plug-in, it accepts lines of any length.
 /// Returns a new key for `encryption.key.pairs.ID.private.key.file`, as PEM.
 pub fn generate_private_key() -> Result<String, RemoteError> {
     let failed = |reason: String| RemoteError::Key(format!("cannot generate a key: {reason}"));
@@ -159,6 +158,7 @@ pub fn generate_private_key() -> Result<String, RemoteError> {
     Ok(pem.as_str().to_owned())
 }
 
+/// Returns the first block of a PEM file. Like the plug-in, it accepts lines of any length.
 fn read_pem(path: &str) -> Result<Vec<u8>, String> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read the key file {path}: {error}"))?;
