@@ -264,7 +264,7 @@ async fn serve(
         return Ok(());
     };
     drop(bar);
-    // Open the services' ports first, because scripts call them after the node's ready line.
+    // Start the services first, because scripts treat the node's ready line as "all ready".
     let current = server.config();
     let mut colocated_services = RunningServices::default();
     let host = Host {

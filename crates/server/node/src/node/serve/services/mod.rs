@@ -3,7 +3,7 @@
 //! [`supervisor`] keeps each process running.
 //!
 //! Invariant: a service shares no descriptor, thread or memory with the broker.
-//! Invariant: only a service's settings and ports can stop the node or delay its ready line.
+//! Invariant: only a service's settings and ports can stop the node.
 
 mod choice;
 mod security;
@@ -33,9 +33,9 @@ use super::own_registry;
 /// The shutdown timeouts per service and for all services together.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const TOTAL_STOP_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long a ready line waits for earlier services that have not failed. The fixed order lets a
-/// script wait for the last line only.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the node's ready line waits for services that have not failed. A service may be waiting
+/// for a broker that is started only after that line.
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node's settings that co-located services need.
 pub(super) struct Host<'a> {
@@ -80,7 +80,8 @@ pub(super) struct RunningServices {
 }
 
 impl RunningServices {
-    /// Returns when every service has accepted its settings and opened its ports.
+    /// Returns when every service is ready or has failed once, or after [`READY_TIMEOUT`]. Fails
+    /// only if a service rejects its settings or cannot open its ports.
     pub(super) async fn start(
         &mut self,
         chosen: &[ChosenService],
@@ -158,6 +159,11 @@ impl RunningServices {
             shared.siblings.retain(|_, url| url.starts_with("https://"));
             directory.set_services(&host.config.node_id.to_string(), shared.siblings)?;
         }
+
+        let deadline = Instant::now() + READY_TIMEOUT;
+        for (line, _) in &mut self.ready_lines {
+            let _ = timeout_at(deadline, line.changed()).await;
+        }
         Ok(())
     }
 
@@ -179,27 +185,22 @@ impl RunningServices {
         Ok(self.thread.insert((handle, end)).0.clone())
     }
 
-    /// Prints each service's line when it is ready, without waiting for that.
+    /// Prints the lines of the services that are ready, and that of each other when it is.
     pub(super) fn print_ready(&mut self) {
-        let lines = std::mem::take(&mut self.ready_lines);
-        let deadline = Instant::now() + ORDER_TIMEOUT;
-
-        tokio::spawn(async move {
-            for (mut line, note) in lines {
-                let _ = timeout_at(deadline, line.changed()).await;
-                let is_ready = line.borrow().is_some();
-
-                let printing = tokio::spawn(async move {
-                    let text = line.wait_for(Option::is_some).await.map(|it| it.clone());
-                    if let Ok(Some(text)) = text {
-                        let _ = writeln!(std::io::stdout(), "{text}{note}");
-                    }
-                });
-                if is_ready {
-                    let _ = printing.await;
-                }
+        for (mut line, note) in std::mem::take(&mut self.ready_lines) {
+            let known = line.borrow().clone();
+            if let Some(text) = known {
+                let _ = writeln!(std::io::stdout(), "{text}{note}");
+                continue;
             }
-        });
+
+            tokio::spawn(async move {
+                let text = line.wait_for(Option::is_some).await.map(|it| it.clone());
+                if let Ok(Some(text)) = text {
+                    let _ = writeln!(std::io::stdout(), "{text}{note}");
+                }
+            });
+        }
     }
 
     pub(super) async fn stop(self) {
