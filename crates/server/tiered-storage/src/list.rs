@@ -13,6 +13,7 @@ use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 
 pub use self::view::{DeletableSegment, ReplicaView, Retention, RetentionResult, SegmentSpan};
+use crate::backup::ends::RestoredEnd;
 use crate::records::{Event, SegmentState, is_valid_segment};
 use crate::segment::SegmentMetadata;
 
@@ -229,6 +230,14 @@ impl SegmentList {
             list.apply(&Event::new(segment, SegmentState::CopyFinished));
         }
         list
+    }
+
+    /// Returns the list without the segments that would continue the log from before a restore.
+    pub fn trimmed_to(mut self, end: RestoredEnd) -> SegmentList {
+        let end_of = |it: &SegmentEntry| (it.last_epoch, it.end_offset);
+        let newest = end.newest(self.finished_segments_from(0).map(end_of));
+        self.entries.retain(|it| Some(end_of(it)) <= newest);
+        self
     }
 
     /// Returns the offset after the last uploaded segment whose deletion has started, or 0.

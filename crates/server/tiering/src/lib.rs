@@ -34,11 +34,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::internal::tier::ReplicaHistory;
+use ottla_tiered_storage::backup::ends::RestoredEnds;
 use ottla_tiered_storage::list::{ReplicaView, SegmentList, SegmentSpan};
 use ottla_tiered_storage::records::{Event, SegmentState};
 use ottla_tiered_storage::{ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
+use tokio::sync::OnceCell;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
@@ -80,6 +82,7 @@ pub struct Tiering {
     replicas: Arc<Replicas>,
     metadata_topic: InternalTopics,
     ownership: Ownership,
+    restored_ends: OnceCell<RestoredEnds>,
     start_queue: log_starts::StartQueue,
     limits: Limits,
     warnings: Warnings,
@@ -143,6 +146,7 @@ impl Tiering {
             controller: parts.controller,
             metadata: parts.metadata,
             replicas: parts.replicas,
+            restored_ends: OnceCell::new(),
             start_queue: Default::default(),
             limits: Limits::default(),
             warnings: Warnings::default(),

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::ends::{RestoredEnd, RestoredEnds};
 use ottla_tiered_storage::backup::plan::{check_encryption_keys, is_restored};
 use ottla_tiered_storage::marker::{
     self, DeletedTopic, MarkerState, OwnerLog, OwnerMarker, OwnerRecord, OwnerStatus,
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 
 use self::takeover::TAKEOVER_CONFIG;
 use super::internal_topics::{Cursor, FetchResult, InternalTopics};
-use super::{Tiering, new_id, text};
+use super::{Key, Tiering, new_id, text};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
@@ -164,6 +165,19 @@ impl Tiering {
     /// Fails unless this cluster owns the store, claiming it if free. Call before each change.
     pub async fn owns_bucket(&self) -> Result<(), String> {
         self.check_store(true).await
+    }
+
+    /// Returns where this cluster's restore, if any, has ended a partition. Check the store first,
+    /// because the plan is read only once.
+    pub(super) async fn restored_end(&self, key: Key) -> Result<RestoredEnd, String> {
+        if !is_restored(&self.replicas.image()) {
+            return Ok(RestoredEnd::default());
+        }
+
+        let store = Store::new(self.storage().clone());
+        let load = RestoredEnds::load(&store, &self.ownership.cluster_id);
+        let ends = self.restored_ends.get_or_try_init(|| load).await;
+        Ok(ends.map_err(text)?.of(key))
     }
 
     /// Checks store ownership during shutdown. The last running broker is below min ISR, so it can

@@ -9,9 +9,45 @@ use test_support::files::copy_dir;
 
 use super::fixture::{
     BACKUP, COMPACTED, Clients, await_backup, lose_disks, reported_loss, reported_range, restore,
-    serve,
+    restore_and_start, serve,
 };
-use crate::tiered::fixture::{TieredCluster, files};
+use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, files};
+
+#[test]
+fn a_segment_that_arrives_after_a_restore_never_continues_the_partition() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    tiered.create("t", "1", &[]);
+    tiered.produce("t", 0..55);
+    tiered.await_offset("t", LATEST_TIERED, 49);
+    tiered.take(1).terminate();
+    std::fs::remove_dir_all(tiered.data(1)).expect("removed");
+
+    let mut late = Vec::new();
+    for path in tiered.objects("t") {
+        if path.to_string_lossy().contains(&format!("/{:020}-", 20)) {
+            let content = std::fs::read(&path).expect("read");
+            std::fs::remove_file(&path).expect("removed");
+            late.push((path, content));
+        }
+    }
+    let report = restore_and_start(&mut tiered, &[1]);
+    assert_eq!(reported_range(&report, "t"), 0..20);
+    tiered.assert_has("t", 0..20);
+    await_backup(&tiered, "", |_| true);
+    tiered.take(1).terminate();
+
+    for (path, content) in late {
+        std::fs::write(path, content).expect("written");
+    }
+    assert_eq!(reported_range(&restore(&tiered, "--dry-run"), "t"), 0..20);
+
+    // A leader without its log continues at the same offset.
+    std::fs::remove_dir_all(tiered.data(1).join("t-0")).expect("removed");
+    tiered.start_node(1);
+    tiered.await_offset("t", -1, 20);
+    tiered.produce("t", 100..101);
+    assert_eq!(tiered.read("t", 19..21), [19, 100]);
+}
 
 #[test]
 #[ignore = "slow"]

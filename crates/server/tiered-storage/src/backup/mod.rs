@@ -14,6 +14,7 @@
 //! a new id, so it never writes below the id of the old one.
 
 pub mod cluster;
+pub mod ends;
 mod format;
 mod groups;
 pub mod install;

@@ -13,6 +13,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
 use super::cluster::{Backup, ReplicaOffsets};
+use super::ends::{RestoredEnd, RestoredEnds};
 use super::format::stored;
 use super::logs::{BackupIndex, TailsByIndex, TxnProducerState};
 use super::schemas;
@@ -87,10 +88,15 @@ pub(super) async fn plan_partitions(
     wanted: Vec<PartitionSpec>,
 ) -> Result<Vec<RestoredPartition>> {
     let batches = &LogStartBatches::read(&store.storage).await?;
+    let ends = match wanted.iter().any(|it| it.is_tiered) {
+        true => RestoredEnds::load(store, &backup.cluster_id).await?,
+        false => RestoredEnds::default(),
+    };
     let mut parts = Vec::new();
     for wanted in &wanted {
+        let end = ends.of((wanted.topic_id, wanted.name.partition));
         parts.push(
-            retry_if_replaced(move || plan_partition(store, backup, batches, wanted)).boxed(),
+            retry_if_replaced(move || plan_partition(store, backup, batches, wanted, end)).boxed(),
         );
     }
     run_concurrently(32, parts).await
@@ -110,6 +116,7 @@ async fn plan_partition(
     backup: &Backup,
     batches: &LogStartBatches,
     wanted: &PartitionSpec,
+    earlier_end: RestoredEnd,
 ) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
@@ -129,6 +136,7 @@ async fn plan_partition(
             .use_remote_segments(
                 store,
                 batches,
+                earlier_end,
                 position,
                 position_ms.max(backup.metadata.time_ms),
             )
@@ -370,7 +378,7 @@ impl RestoredPartition {
             if gap.is_empty() || gap.end <= self.log_start_offset {
                 continue;
             }
-            // An earlier restore has ended the partition here.
+            // An earlier restore without a readable plan, such as a deleted topic's, ended it here.
             let is_abandoned =
                 position.leader_epoch > last_epoch(history) && position.high_watermark == gap.start;
             if next.event_timestamp_ms < since_ms && !is_abandoned {
@@ -415,13 +423,14 @@ impl RestoredPartition {
         &mut self,
         store: &Store,
         batches: &LogStartBatches,
+        earlier_end: RestoredEnd,
         position: ReplicaOffsets,
         backup_ms: i64,
     ) -> Result<()> {
         let storage = &store.storage;
-        let history = storage
-            .history(self.complete_segments(store).await?)
-            .await?;
+        let mut segments = self.complete_segments(store).await?;
+        earlier_end.trim(&mut segments);
+        let history = storage.history(segments).await?;
         let starts = LogStarts::read_with(storage, batches, self.topic_id, self.partition).await?;
         // If the last segment is superseded, earlier records are deleted, and later ones have
         // diverged.

@@ -216,7 +216,13 @@ impl TieringRound<'_> {
                 later.end_offset
             ));
         }
-        let list = self.view(|view| view.list.with_stored_segments(unlisted))?;
+        let restored_end = tiering
+            .restored_end(partition_key(&self.replica.partition))
+            .await
+            .map_err(with_repair_hint)?;
+        let list = self
+            .view(|view| view.list.with_stored_segments(unlisted))?
+            .trimmed_to(restored_end);
         let (view, has_records) = (
             view(&list, history),
             history.log_start_offset < history.log_end_offset,

@@ -1,0 +1,94 @@
+//! The offsets at which a restore has ended the tiered partitions. The bucket can have segments of
+//! the old cluster beyond them, or get them later, but the new cluster reuses those offsets.
+
+use std::collections::BTreeMap;
+
+use ottla_wire::common::uuid::Uuid;
+
+use super::plan::RestorePlan;
+use super::store::{Result, Store};
+use crate::SegmentMetadata;
+
+/// The leader epoch and offset with which a restored partition continued. The default is for a
+/// partition that was never restored, and leaves nothing out.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestoredEnd {
+    leader_epoch: i32,
+    end_offset: i64,
+}
+
+impl RestoredEnd {
+    /// Returns the highest (last epoch, last offset) of the segments that the restore has kept or
+    /// that were written since. Higher segments must be ignored. Lower ones must not, even if they
+    /// pass the end: after an unclean election, the log can need their first records.
+    pub(crate) fn newest(self, ends: impl Iterator<Item = (i32, i64)>) -> Option<(i32, i64)> {
+        ends.filter(|&(epoch, offset)| epoch >= self.leader_epoch || offset < self.end_offset)
+            .max()
+    }
+
+    /// Removes the segments that would continue the old cluster's log.
+    pub(super) fn trim(self, segments: &mut Vec<SegmentMetadata>) {
+        let end_of =
+            |it: &SegmentMetadata| (it.leader_epochs.last().map_or(0, |it| it.0), it.end_offset);
+        let newest = self.newest(segments.iter().map(end_of));
+        segments.retain(|it| Some(end_of(it)) <= newest);
+    }
+}
+
+/// The ends in a cluster's restore plan, by topic id and partition.
+#[derive(Debug, Default)]
+pub struct RestoredEnds(BTreeMap<(Uuid, i32), RestoredEnd>);
+
+impl RestoredEnds {
+    /// Reads the cluster's plan, if any. Fails only if the bucket is unavailable: a plan is never
+    /// rewritten, so a damaged one or its retired key would otherwise block every later restore.
+    pub async fn load(store: &Store, cluster_id: &str) -> Result<RestoredEnds> {
+        let plan = match RestorePlan::load(store, cluster_id).await {
+            Err(error) if error.is_unavailable() => return Err(error),
+            loaded => loaded.ok().flatten().unwrap_or_default(),
+        };
+
+        let mut ends = BTreeMap::new();
+        for it in plan.partitions {
+            let end = RestoredEnd {
+                leader_epoch: it.leader_epoch,
+                end_offset: it.end_offset,
+            };
+            ends.insert((it.topic_id, it.partition), end);
+        }
+        Ok(RestoredEnds(ends))
+    }
+
+    pub fn of(&self, key: (Uuid, i32)) -> RestoredEnd {
+        self.0.get(&key).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_segments_that_would_continue_the_old_log_are_removed() {
+        let end = RestoredEnd {
+            leader_epoch: 100,
+            end_offset: 20,
+        };
+        for (case, end, all, kept) in [
+            ("left out", end, &[(0, 19), (0, 29), (1, 39)][..], 1),
+            ("all left out", end, &[(0, 29)][..], 0),
+            ("partly valid", end, &[(0, 49), (1, 19)][..], 2),
+            ("uploaded since", end, &[(0, 19), (100, 29)][..], 2),
+            ("no restore", RestoredEnd::default(), &[(0, 29)][..], 1),
+        ] {
+            let segments = Vec::from_iter(all.iter().map(|&(epoch, end_offset)| SegmentMetadata {
+                end_offset,
+                leader_epochs: vec![(epoch, 0)],
+                ..Default::default()
+            }));
+            let mut trimmed = segments.clone();
+            end.trim(&mut trimmed);
+            assert_eq!(trimmed, segments[..kept].to_vec(), "{case}");
+        }
+    }
+}
