@@ -201,8 +201,11 @@ pub(crate) struct Harness {
 impl Harness {
     /// Starts a worker that is distributed if `properties` have a `group.id`.
     pub(crate) fn new(properties: &[(&str, &str)]) -> Harness {
-        let (broker, dir, scripted) = (
-            Broker::start(),
+        Harness::with_broker(Broker::start(), properties)
+    }
+
+    pub(crate) fn with_broker(broker: Broker, properties: &[(&str, &str)]) -> Harness {
+        let (dir, scripted) = (
             tempfile::tempdir().expect("a directory"),
             ScriptedPlugin::default(),
         );

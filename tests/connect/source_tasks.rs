@@ -4,6 +4,7 @@ use ottla::connect::{ConnectError, Written};
 use serde_json::json;
 use test_support::wait::eventually;
 
+use crate::fixture::Broker;
 use crate::scripted::{Harness, Step, batch};
 
 const EXACTLY_ONCE: [(&str, &str); 2] = [
@@ -277,6 +278,44 @@ fn a_fenced_task_that_is_still_the_owner_continues_without_duplicates() {
     assert_eq!(harness.script().started_at, Some(1));
     enqueue_batches(&harness, &[(&["b"], Some(2))]);
     assert_eq!(harness.broker.consume("out", 2), ["a", "b"]);
+}
+
+#[test]
+fn an_expired_transactional_id_is_no_failure_but_fencing_is() {
+    let broker = Broker::start_with(&[
+        "transactional.id.expiration.ms=2000",
+        "transaction.remove.expired.transaction.cleanup.interval.ms=100",
+    ]);
+    let harness = Harness::with_broker(broker, &EXACTLY_ONCE);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.create(json!({"errors.restart.enable": "false"}));
+    harness.wait_until("the first commit", |script| script.committed == Some(1));
+    eventually("the transactional id expires", || {
+        let listed = harness.broker.tool(&["transactions", "list"]);
+        (!listed.contains("g-c-0")).then_some(())
+    });
+
+    // The second batch stands for the source reading the record again.
+    enqueue_batches(&harness, &[(&["b"], Some(2)), (&["b"], Some(2))]);
+    harness.wait_until("the second commit", |script| script.committed == Some(2));
+    assert_eq!(harness.script().started_at, Some(1));
+    enqueue_batches(&harness, &[(&["c"], Some(3))]);
+    assert_eq!(harness.broker.consume("out", 3), ["a", "b", "c"]);
+
+    // With restarts off, a fenced task stays failed.
+    let harness = Harness::new(&EXACTLY_ONCE);
+    enqueue_batches(&harness, &[(&["a"], Some(1))]);
+    harness.create(json!({"errors.restart.enable": "false"}));
+    harness.wait_until("the first commit", |script| script.committed == Some(1));
+    harness.broker.tool(&[
+        "transactions",
+        "forceTerminateTransaction",
+        "--transactionalId",
+        "g-c-0",
+    ]);
+    enqueue_batches(&harness, &[(&["fenced"], Some(2))]);
+    harness.task("FAILED");
+    assert_eq!(harness.script().starts, 1);
 }
 
 #[test]

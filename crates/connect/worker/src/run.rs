@@ -69,6 +69,8 @@ pub(super) struct RunHistory {
     pub(super) is_finished: bool,
     /// Whether a newer task instance has replaced this one.
     pub(super) is_zombie: bool,
+    /// Whether a source starts again only because its transactional id has expired.
+    pub(super) is_renewal: bool,
 }
 
 impl JobContext {

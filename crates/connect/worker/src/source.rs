@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::{ErrorCode, Producer};
+use ottla_client::{ClientError, ErrorCode, Producer};
 use ottla_connect_api::internal::is_envelope;
 use ottla_connect_api::{
     Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector,
@@ -58,6 +58,14 @@ struct Transaction {
     written: Vec<OffsetRuns>,
     /// See [`RunHistory::suspect_topics`].
     suspect_topics: Vec<String>,
+    /// Whether the brokers have forgotten the producer, as they do when its id has been idle.
+    has_expired: bool,
+    /// Whether an expiry restarts the task without an error. Two need a commit in between.
+    may_renew: bool,
+}
+
+fn is_expiry(error: &ClientError) -> bool {
+    error.is(ErrorCode::InvalidProducerIdMapping)
 }
 
 pub(super) async fn run(
@@ -129,12 +137,18 @@ pub(super) async fn run(
             is_complete: false,
             written: Vec::new(),
             suspect_topics: Vec::new(),
+            has_expired: false,
+            may_renew: !std::mem::take(&mut history.is_renewal),
         }),
         interval,
         last_commit: Instant::now(),
     };
     let result = catch_panic(source.work()).await;
     if result.is_err() {
+        history.is_renewal = source
+            .transaction
+            .as_ref()
+            .is_some_and(|it| it.has_expired && it.may_renew);
         history.repeats_records = !source.commit_after_failure().await;
         history.is_finished = !history.repeats_records && source.task.is_finished();
         history.suspect_topics = source
@@ -147,6 +161,14 @@ pub(super) async fn run(
     source.task.stop().await;
     // This aborts an open transaction, so that readers need not wait for its timeout.
     source.writer.producer.close(ABORT_TIMEOUT).await;
+
+    if history.is_renewal {
+        // The next run starts at the committed offsets. A replaced task can get the same error, so
+        // that run must verify its ownership first, as after a failure.
+        tracing::info!("task {id} starts again, because its transactional id has expired");
+        history.has_failed = true;
+        return Ok(());
+    }
     result
 }
 
@@ -462,7 +484,12 @@ impl Source<'_> {
             .control
             .run_until_shutdown(timeout(limit, later))
             .await;
-        self.transaction.as_mut()?.suspect_topics = aborts::maybe_denied_topics(&outcomes);
+        let transaction = self.transaction.as_mut()?;
+        transaction.suspect_topics = aborts::maybe_denied_topics(&outcomes);
+        transaction.has_expired |= outcomes
+            .iter()
+            .flat_map(|outcome| &outcome.refusals)
+            .any(|refusal| is_expiry(&refusal.error));
         aborts::root_cause(&outcomes)
     }
 
@@ -507,6 +534,10 @@ impl Source<'_> {
         self.last_commit = Instant::now();
         self.run.ledger.settle().await;
         if let Err(error) = self.commit_transaction().await {
+            if let Some(transaction) = &mut self.transaction {
+                transaction.has_expired = is_expiry(&error);
+            }
+            let error = transaction_error("cannot commit a transaction", &error);
             return Err(self.find_rejection(Vec::new()).await.unwrap_or(error));
         }
         self.collect(|in_flight| !in_flight.is_empty()).await?;
@@ -559,31 +590,29 @@ impl Source<'_> {
         }
     }
 
-    async fn commit_transaction(&mut self) -> Result<()> {
+    async fn commit_transaction(&mut self) -> Result<(), ClientError> {
         let (Some(transaction), Some((topic, partitions))) =
             (&mut self.transaction, self.store.topic())
         else {
             return Ok(());
         };
-        let (producer, failed) = (&self.writer.producer, |error| {
-            transaction_error("cannot commit a transaction", &error)
-        });
+        let producer = &self.writer.producer;
         if !std::mem::replace(&mut transaction.is_open, true) {
-            producer.begin_transaction().map_err(failed)?;
+            producer.begin_transaction()?;
         }
         for record in self.store.records(&self.unstored) {
             // No need to await the ack: the commit fails if this record was not written.
             producer
                 .send(partitioned_record(topic, partitions, &record))
-                .await
-                .map_err(failed)?;
+                .await?;
         }
-        producer.commit_transaction().await.map_err(failed)?;
+        producer.commit_transaction().await?;
         (
             transaction.is_open,
             transaction.is_complete,
             transaction.records,
         ) = (false, false, 0);
+        transaction.may_renew = true;
         Ok(())
     }
 
