@@ -7,6 +7,7 @@ use ottla_wire::protocol::batch::BatchHeader;
 use super::Log;
 use super::repair::{RepairError, Source, intact_batches};
 use crate::storage::errors::StorageError;
+use crate::storage::fs;
 
 /// Returns whether a batch leaves out no offset from `offset` to its end.
 fn is_contiguous(header: &BatchHeader, offset: i64) -> bool {
@@ -107,6 +108,32 @@ impl Log {
         self.all_segments()
             .iter()
             .for_each(|segment| segment.forget_holes());
+    }
+
+    /// Returns whether the disk lacks the space to fetch the log again from its first hole, while
+    /// the records after it stay in quarantine. As for a rebuild, 25% headroom is required.
+    #[doc(hidden)]
+    pub fn lacks_space_to_refetch(&self) -> bool {
+        let (mut first, mut missing) = (i64::MAX, 0);
+        for hole in self.damage().iter().filter(|it| it.is_hole()) {
+            first = first.min(hole.offsets.end);
+            missing += hole.offsets.end.abs_diff(hole.offsets.start);
+        }
+
+        // Assume that the missing records have the average size.
+        let offsets = self
+            .log_end_offset()
+            .abs_diff(self.local_log_start_offset());
+        let average = self.size_bytes() / offsets.saturating_sub(missing).max(1);
+        let mut needed = average.saturating_mul(missing);
+        for segment in self
+            .all_segments()
+            .iter()
+            .filter(|it| it.base_offset() >= first)
+        {
+            needed = needed.saturating_add(segment.size_bytes());
+        }
+        fs::space(&self.dir()).is_ok_and(|(_, free)| needed > free - free / 5)
     }
 
     /// Returns whether `source` has every retained offset of `gap`, in this log's leader epochs.

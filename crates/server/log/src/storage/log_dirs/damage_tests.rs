@@ -1116,3 +1116,25 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
         );
     }
 }
+
+#[test]
+fn a_log_is_fetched_again_only_if_the_hole_and_the_later_segments_fit() {
+    let (own, source) = (Replica::with_records(), Replica::with_records());
+    let (total, first) = (
+        own.log().size_bytes(),
+        own.log().all_segments()[0].size_bytes(),
+    );
+    let lost = ["log", "index", "timeindex"].map(|suffix| own.segment(1).with_extension(suffix));
+    let own = own.restart(|_| {
+        lost.iter()
+            .for_each(|path| fs::remove_file(path).expect("removed"))
+    });
+    own.log().find_holes(&source).expect("compared");
+
+    let refetched = total - first;
+    for (free, is_short) in [(0, true), (refetched, true), (refetched * 13 / 10, false)] {
+        fs::faults::set_disk(1 << 30, free);
+        assert_eq!(own.log().lacks_space_to_refetch(), is_short, "{free}");
+    }
+    fs::faults::set_disk(u64::MAX, u64::MAX);
+}

@@ -60,8 +60,8 @@ fn has_holes(log: &Log) -> bool {
     log.damage().iter().any(Damage::is_hole)
 }
 
-/// Handles a repair that keeps failing. A follower truncates at its holes instead, and a leader
-/// lets readers skip them while it has no source. Blocks.
+/// Handles a repair that keeps failing. A follower truncates at its holes instead, unless that
+/// would fill its disk. A leader lets readers skip them while it has no source. Blocks.
 pub(super) fn abandon_repair(broker: &Broker, name: &TopicPartition, has_no_source: bool) {
     let Some(log) = broker
         .replicas
@@ -74,7 +74,13 @@ pub(super) fn abandon_repair(broker: &Broker, name: &TopicPartition, has_no_sour
     let Ok(partition) = broker.replicas.partition(&name.topic, name.partition) else {
         return;
     };
-    if !partition.is_leader() || (has_no_source && log.damage().iter().all(Damage::is_hole)) {
+
+    // Otherwise the repair is tried again, and its failure stays reported.
+    let gives_up = match partition.is_leader() {
+        true => has_no_source && log.damage().iter().all(Damage::is_hole),
+        false => !log.lacks_space_to_refetch(),
+    };
+    if gives_up {
         partition.end_hole_repair();
         log.forget_holes();
     }
