@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_log::internal::Task;
+use ottla_log::storage::errors::AppendError;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use tokio::sync::{Semaphore, oneshot};
@@ -32,16 +33,23 @@ const SKIP_CHECK_INTERVAL_MS: u64 = 1000;
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
 
 /// A leader failure can leave thousands of partitions diverged, and each truncation takes a thread.
-const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
-/// The longest wait of a fetch during a truncation. Interrupting the fetch whenever one ends could
+const MAX_CONCURRENT_DISK_WORK: usize = 32;
+/// The longest wait of a fetch during [`DiskWork`]. Interrupting the fetch whenever one ends could
 /// cost a session and a connection each time.
-const TRUNCATION_FETCH_WAIT_MS: u64 = 10;
+const DISK_WORK_FETCH_WAIT_MS: u64 = 10;
 
+/// The number of new logs in one response whose topic id the fetcher syncs itself. That is faster
+/// for a small topic, because its records need not be fetched again.
+const MAX_INLINE_SYNCS: u32 = 3;
+
+/// Work with fsyncs, for which the other partitions must not wait.
 #[derive(Clone, Copy)]
-enum Truncation {
-    /// To the point of divergence, given the diverging epoch from the leader's response.
+enum DiskWork {
+    /// Makes a new log's topic id durable, which its first append needs.
+    SyncTopicId,
+    /// Truncates to the point of divergence, given the diverging epoch from the leader's response.
     Diverged(EpochEnd),
-    /// Into the range of the leader's log.
+    /// Resets the log into the range of the leader's.
     Reset { start: i64, end: i64 },
 }
 
@@ -129,10 +137,10 @@ pub(crate) struct FetchStates {
     rebuilds: BTreeMap<PartitionKey, Rebuilds>,
     /// The partitions that must finish an fsync before their next fetch.
     syncing: Vec<PartitionKey>,
-    /// The partitions in `truncations`. `None` if the assignment has changed since.
-    truncating: BTreeMap<PartitionKey, Option<Truncation>>,
-    truncations: JoinSet<(PartitionKey, Result<Position, PartitionAppendError>)>,
-    truncation_slots: Arc<Semaphore>,
+    /// The partitions in `disk_work`. `None` if the assignment has changed since.
+    busy: BTreeMap<PartitionKey, Option<DiskWork>>,
+    disk_work: JoinSet<(PartitionKey, Result<Position, PartitionAppendError>)>,
+    disk_permits: Arc<Semaphore>,
 }
 
 impl FetchStates {
@@ -146,9 +154,9 @@ impl FetchStates {
             retries: BTreeMap::new(),
             rebuilds: BTreeMap::new(),
             syncing: Vec::new(),
-            truncating: BTreeMap::new(),
-            truncations: JoinSet::new(),
-            truncation_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_TRUNCATIONS)),
+            busy: BTreeMap::new(),
+            disk_work: JoinSet::new(),
+            disk_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_DISK_WORK)),
         }
     }
 
@@ -180,9 +188,9 @@ impl FetchStates {
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 
-    /// Starts fetching a partition at its log end offset, unless it is being truncated.
+    /// Starts fetching a partition at its log end offset, unless it has disk work.
     fn begin(&mut self, key: PartitionKey) {
-        if self.truncating.contains_key(&key) {
+        if self.busy.contains_key(&key) {
             return;
         }
         let Some(followed) = self.followed.get(&key) else {
@@ -195,16 +203,16 @@ impl FetchStates {
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.rebuilds.remove(&key);
-        self.truncating.entry(key).and_modify(|it| *it = None);
+        self.busy.entry(key).and_modify(|it| *it = None);
         self.retries.remove(&key);
         self.session.forget(key);
         self.session.order.remove(&key);
     }
 
-    /// Resumes partitions whose truncation or backoff has ended. Returns the milliseconds until the
+    /// Resumes partitions whose disk work or backoff has ended. Returns the milliseconds until the
     /// next call is due.
     pub(crate) fn retry(&mut self) -> Option<u64> {
-        self.resume_truncated();
+        self.resume_after_disk_work();
 
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self
@@ -218,14 +226,11 @@ impl FetchStates {
             self.begin(key);
         }
 
-        let awaits_truncation = self
-            .truncating
-            .keys()
-            .any(|key| self.followed.contains_key(key));
+        let awaits_disk = self.busy.keys().any(|key| self.followed.contains_key(key));
         self.retries
             .values()
             .map(|&at_ms| at_ms.saturating_sub(now_ms))
-            .chain(awaits_truncation.then_some(TRUNCATION_FETCH_WAIT_MS))
+            .chain(awaits_disk.then_some(DISK_WORK_FETCH_WAIT_MS))
             .min()
     }
 
@@ -276,7 +281,7 @@ impl FetchStates {
                     epoch: data.diverging_epoch.epoch,
                     end_offset: data.diverging_epoch.end_offset,
                 };
-                return self.truncate(key, Truncation::Diverged(leader));
+                return self.set_aside(key, DiskWork::Diverged(leader));
             }
             ErrorCode::None => match followed
                 .partition
@@ -287,7 +292,7 @@ impl FetchStates {
                         epoch: asked.last_fetched_epoch,
                         end_offset: asked.fetch_offset,
                     };
-                    return self.truncate(key, Truncation::Diverged(hole));
+                    return self.set_aside(key, DiskWork::Diverged(hole));
                 }
                 Ok(false) => {
                     if asked.fetch_offset < data.high_watermark
@@ -300,6 +305,18 @@ impl FetchStates {
                         })
                     {
                         return unsettled.tiered.push((key, RebuildCause::Behind(offset)));
+                    }
+
+                    if !records_of(data).is_empty()
+                        && followed
+                            .partition
+                            .log()
+                            .is_ok_and(|log| log.has_unsynced_id())
+                    {
+                        unsettled.new_logs += 1;
+                        if unsettled.new_logs > MAX_INLINE_SYNCS {
+                            return self.set_aside(key, DiskWork::SyncTopicId);
+                        }
                     }
                     followed.append(&self.host, asked, data)
                 }
@@ -375,49 +392,56 @@ impl FetchStates {
         }
     }
 
-    /// Stops fetching a partition while a blocking thread truncates its log, so that the other
+    /// Stops fetching a partition while a blocking thread works on its log, so that the other
     /// partitions do not wait for the fsyncs. The partition checks the leader epoch on that thread.
-    fn truncate(&mut self, key: PartitionKey, truncation: Truncation) {
+    fn set_aside(&mut self, key: PartitionKey, work: DiskWork) {
         let (Some((partition, leader_epoch)), Some(asked)) =
             (self.followed(key), self.session.position(key))
         else {
             return;
         };
         self.session.forget(key);
-        self.truncating.insert(key, Some(truncation));
+        self.busy.insert(key, Some(work));
 
-        let truncate = move || match truncation {
-            Truncation::Diverged(leader) => {
+        let run = move || match work {
+            DiskWork::SyncTopicId => {
+                let log = partition.log().map_err(PartitionAppendError::Refused)?;
+                log.sync_topic_id_and_epochs().map_err(AppendError::from)?;
+                partition.position(leader_epoch)
+            }
+            DiskWork::Diverged(leader) => {
                 debug!(
                     "{}: the leader's epoch {} ends at {}",
                     partition.topic_partition(),
                     leader.epoch,
                     leader.end_offset
                 );
-                partition.truncate_to_leader(leader_epoch, leader)
+                require_new_position(asked, partition.truncate_to_leader(leader_epoch, leader))
             }
-            Truncation::Reset { start, end } => {
-                partition.restart_as_follower(leader_epoch, start, end)
-            }
+            DiskWork::Reset { start, end } => require_new_position(
+                asked,
+                partition.restart_as_follower(leader_epoch, start, end),
+            ),
         };
-        let slots = Arc::clone(&self.truncation_slots);
-        self.truncations.spawn(Task::new(async move {
+        let slots = Arc::clone(&self.disk_permits);
+        self.disk_work.spawn(Task::new(async move {
             let _slot = slots.acquire().await;
             // After a panic the partition backs off, as after any other failure.
             let panicked = PartitionAppendError::Refused(ErrorCode::UnknownServerError);
-            let result = spawn_blocking(truncate).await.unwrap_or(Err(panicked));
-            (key, require_new_position(asked, result))
+            let result = spawn_blocking(run).await.unwrap_or(Err(panicked));
+            (key, result)
         }));
     }
 
-    /// Resumes fetching the partitions whose truncation has ended.
-    fn resume_truncated(&mut self) {
-        while let Some(Ok((key, result))) = self.truncations.try_join_next() {
-            let truncation = self.truncating.remove(&key).flatten();
-            if let (Some(truncation), Some(followed)) = (truncation, self.followed.get_mut(&key)) {
-                match truncation {
-                    Truncation::Diverged(_) => followed.is_start_settled = false,
-                    Truncation::Reset { .. } => followed.is_start_settled |= result.is_ok(),
+    /// Resumes fetching the partitions whose disk work has ended.
+    fn resume_after_disk_work(&mut self) {
+        while let Some(Ok((key, result))) = self.disk_work.try_join_next() {
+            let work = self.busy.remove(&key).flatten();
+            if let (Some(work), Some(followed)) = (work, self.followed.get_mut(&key)) {
+                match work {
+                    DiskWork::SyncTopicId => {}
+                    DiskWork::Diverged(_) => followed.is_start_settled = false,
+                    DiskWork::Reset { .. } => followed.is_start_settled |= result.is_ok(),
                 }
                 self.settle(key, result);
             } else {
@@ -438,7 +462,7 @@ impl FetchStates {
             return;
         }
         match (start, end) {
-            (Ok(start), Ok(end)) => self.truncate(key, Truncation::Reset { start, end }),
+            (Ok(start), Ok(end)) => self.set_aside(key, DiskWork::Reset { start, end }),
             (Err(error), _) | (_, Err(error)) => {
                 self.settle(key, Err(PartitionAppendError::Refused(error)))
             }
@@ -496,8 +520,7 @@ impl FetchStates {
         }
         match &error {
             // The directory logs once that it is full.
-            PartitionAppendError::Log(ottla_log::storage::errors::AppendError::Storage(error))
-                if error.is_full() => {}
+            PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full() => {}
             PartitionAppendError::Log(_) => warn!(
                 "{name}: could not copy from broker {}, trying again: {error}",
                 self.leader
@@ -533,6 +556,8 @@ fn records_of(data: &PartitionData) -> &[u8] {
 /// The partitions that need an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct FollowUps {
+    /// The number of logs in this response whose topic id was not durable yet.
+    new_logs: u32,
     /// Partitions whose fetch offset is outside the leader's log.
     pub(crate) out_of_range: Vec<PartitionKey>,
     /// Partitions whose next records may be in remote storage.

@@ -38,6 +38,15 @@ struct Fixture {
 
 impl Fixture {
     fn new(config: LogConfig, leader: i32, replicas: &[i32]) -> Fixture {
+        Fixture::with_topic_id(config, leader, replicas, None)
+    }
+
+    fn with_topic_id(
+        config: LogConfig,
+        leader: i32,
+        replicas: &[i32],
+        topic_id: Option<Uuid>,
+    ) -> Fixture {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .max_blocking_threads(1)
@@ -78,12 +87,13 @@ impl Fixture {
             TopicPartition::new("t", 0),
             SystemClock::shared(),
         );
-        let options = LogOptions::new(
+        let mut options = LogOptions::new(
             dir.path().join("t-0"),
             name.clone(),
             Arc::new(config),
             Arc::clone(&clock),
         );
+        options.topic_id = topic_id;
         let log = Arc::new(Log::open(options).expect("opened"));
         let host = Arc::new(Host::new(BROKER, Arc::clone(&clock), 30_000));
         let partition = Arc::new(Partition::new(
@@ -356,6 +366,32 @@ fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
         assert_eq!(it.log.log_end_offset(), end_offset);
         assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
     }
+}
+
+#[test]
+fn a_fetcher_syncs_only_a_few_new_logs_itself() {
+    let new_log = |()| Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
+    let logs = [(); 4].map(new_log);
+    let last = &logs[3];
+    let _entered = last.runtime.enter();
+    let mut copies = FetchStates::new(2, Arc::clone(&last.host), 1000);
+    let data = PartitionData {
+        records: Some(Records::Bytes(batch(0))),
+        ..Default::default()
+    };
+
+    let (held, mut response) = (last.hold_syncs(), FollowUps::default());
+    for (index, it) in (0..4).rev().zip(&logs) {
+        copies.follow((TOPIC, index), Arc::clone(&it.partition), EPOCH);
+        copies.take((TOPIC, index), &data, &mut response);
+    }
+    assert_eq!(next_fetch_offset(&copies, 1), Some(1));
+    assert_eq!(next_fetch_offset(&copies, 0), None);
+
+    drop(held);
+    last.finish_truncations(&mut copies);
+    assert!(!last.log.has_unsynced_id());
+    assert_eq!(next_fetch_offset(&copies, 0), Some(0));
 }
 
 #[test]

@@ -48,7 +48,8 @@ impl Log {
         Ok(())
     }
 
-    pub(in crate::storage) fn has_unsynced_id(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_unsynced_id(&self) -> bool {
         self.topic_id_is_unsynced.load(Ordering::Acquire)
     }
 
@@ -78,7 +79,8 @@ impl Log {
     }
 
     /// Makes `partition.metadata` and the leader epochs durable if they have changed.
-    pub(super) fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
+    #[doc(hidden)]
+    pub fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
         if self.has_unsynced_id_or_epochs() {
             Log::sync_small_files(&[self])?;
         }
