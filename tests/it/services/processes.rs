@@ -322,7 +322,9 @@ fn health_reports_a_failed_task_until_its_connector_is_deleted() {
             .contains("1 connector failed: sink")
             .then_some(output)
     });
-    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(output.status.code(), Some(0));
+    let strict = || node.tool(&["health", "--fail-on-warning"]).status;
+    assert_eq!(strict().code(), Some(1));
     let status = node.tool(&["connect", "status", "--url", &node.urls["connect"]]);
     assert!(
         String::from_utf8_lossy(&status.stdout).contains("sink"),
@@ -330,7 +332,8 @@ fn health_reports_a_failed_task_until_its_connector_is_deleted() {
     );
 
     assert_eq!(node.status("connect", "DELETE /connectors/sink", &[]), 204);
-    eventually("health succeeds", || {
-        node.tool(&["health"]).status.success().then_some(())
+    eventually("health forgets the connector", || {
+        let output = node.tool(&["health"]).stdout;
+        (!String::from_utf8_lossy(&output).contains("failed: sink")).then_some(())
     });
 }

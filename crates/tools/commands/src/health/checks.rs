@@ -250,7 +250,8 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
     }
 
     let advice = "'ottla connect status' shows the error of each connector and task";
-    check.list(Status::Problem, "connectorFailed", failed, "failed", advice);
+    // A problem would stop a rolling restart that waits for health, whoever owns the connector.
+    check.list(Status::Warning, "connectorFailed", failed, "failed", advice);
     (!check.findings.is_empty()).then_some(check)
 }
 
