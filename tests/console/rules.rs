@@ -445,7 +445,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             .contains("topic/create by User:admin, done")
     );
 
-    // Brokers keep a deleted user's connections open, so the console must stop using them itself.
+    // A deleted user's session ends, also during a stream.
     let acl = json!({"principal": "User:ann", "resourceType": "TOPIC", "name": "in", "pattern": "LITERAL", "operation": "READ", "permission": "ALLOW"});
     admin.change("acls/create", json!({"acls": [acl]}));
     let mut ann = Browser::open(&console, None);

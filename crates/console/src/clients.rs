@@ -200,10 +200,14 @@ impl Clients {
         }))
     }
 
-    /// Rechecks the password on a new connection, because brokers do not revoke existing ones.
+    /// Rechecks the password on a new connection, because open ones outlast a change of it.
     pub(crate) async fn check_login(&self) -> Result<()> {
+        self.check_login_if_older(LOGIN_CACHE_TTL).await
+    }
+
+    pub(crate) async fn check_login_if_older(&self, age: Duration) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
-        if self.login.is_some() && checked.elapsed() > LOGIN_CACHE_TTL {
+        if self.login.is_some() && checked.elapsed() >= age {
             let (config, is_revoked) = (
                 self.config(ClientKind::Admin, &[])?,
                 Arc::clone(&self.is_revoked),

@@ -185,7 +185,12 @@ impl Dispatcher {
                         () = events.0.closed() => Ok(()),
                         Some(_) = logged_out => Err(Cause::Login.because("the session has ended")),
                     };
-                    if let Err(problem) = ended {
+                    if let Err(mut problem) = ended {
+                        // The brokers close a removed user's connections, and deny the next one.
+                        if problem.cause == Cause::Denied {
+                            let login = call.clients().check_login_if_older(Duration::ZERO).await;
+                            problem = login.err().unwrap_or(problem);
+                        }
                         let _ = events.send(json!({"problem": problem.to_json()})).await;
                     }
                 })
