@@ -57,7 +57,7 @@ pub fn command() -> Command {
                 "listen",
                 "HOST:PORT",
                 "Address to listen on. Any host other than localhost requires --login with \
-                 --tls-config, or --no-login",
+                 --tls-config or an HTTPS --origin, or --no-login",
             ),
             value(
                 "port",
@@ -156,7 +156,10 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         session.choose(&own);
         let settings = read_settings(session, &own, words)?;
         settings
-            .check("--login with --tls-config FILE", "--no-login")
+            .check(
+                "--login with --tls-config FILE or --origin https://…",
+                "--no-login",
+            )
             .map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }
@@ -315,7 +318,7 @@ fn read_settings(
             if trust.is_empty() && options.has("login") {
                 trust = settings::truststore_properties(&client, "schema.registry.");
             }
-            let url = own.url().to_string();
+            let url = own.urls();
             if let Some(service) = ProfileService::from_properties(&client, "schema-registry")
                 .filter(|it| trust.is_empty() && it.is_at(&url))
             {

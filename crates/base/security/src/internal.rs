@@ -8,7 +8,11 @@ pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
-pub use crate::certificates::files::{escape as escape_property, service_url_property};
+pub use crate::certificates::directory::{hash as content_hash, lock as lock_folder, write_folder};
+pub use crate::certificates::files::{
+    escape as escape_property, node_security_properties, service_lines, service_url_property,
+};
+pub use crate::certificates::state::{random_hex, validate_host_name};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{
@@ -24,7 +28,9 @@ pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
 pub use crate::sasl::server::check_mechanisms;
-pub use crate::sasl::user_store::{INITIAL_USERS_FILE, NODE_USER, UserStore};
+pub use crate::sasl::user_store::{
+    INITIAL_USERS_FILE, METADATA_USERS_ENABLE, NODE_USER, UserStore,
+};
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
@@ -38,6 +44,7 @@ pub mod http_client {
     pub use crate::http::connector::ProxyMode;
     pub use crate::http::credentials::{METADATA_SERVICE, request_credentials, send_without_proxy};
     pub use crate::http::error::{HttpError, HttpErrorKind};
+    pub use crate::http::instances::{Instances, split_urls};
     pub use crate::http::proxy::{Proxy, Socks};
 
     /// Parses the date of a header such as `Retry-After`.

@@ -126,6 +126,10 @@ impl Caller {
         )
     }
 
+    pub(crate) fn skip_denial_log(&self) {
+        self.request.denial_logged.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn line(&self) -> &str {
         &self.request.line
     }
@@ -133,6 +137,12 @@ impl Caller {
     /// Sets the user name for the audit log. Used by APIs that manage their own sessions.
     pub fn set_user(&self, name: &str) {
         let _ = self.request.user.set(audit::truncated(name).into());
+    }
+
+    /// Returns the name with which the caller has logged in by HTTP Basic authentication.
+    pub fn user(&self) -> Option<String> {
+        self.request.user.get()?;
+        String::from_utf8(self.credentials()?.0).ok()
     }
 
     pub fn holder(&self) -> ClientKey {

@@ -1,13 +1,18 @@
 //! The fetch state of the partitions that one fetcher replicates from one leader. Its only I/O is
-//! to the logs; [`super::fetcher`] has the tasks and connections. Source: `AbstractFetcherThread`.
+//! to the logs; [`super::fetcher`] has the requests. Source: `AbstractFetcherThread`.
+//!
+//! Invariant: a partition is not fetched until its truncation has ended, even if it is assigned
+//! again meanwhile. A late truncation could otherwise remove newly replicated records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::internal::block_for_sync;
+use ottla_log::internal::Task;
+use ottla_log::storage::errors::AppendError;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{debug, warn};
 
 use super::follower::{EpochEnd, Position, backoff_ms};
@@ -26,6 +31,27 @@ const PROBE_OFFSET: i64 = i64::MAX;
 const SKIP_CHECK_INTERVAL_MS: u64 = 1000;
 /// The longer skip-ahead check interval after two object store failures, to favour replication.
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
+
+/// A leader failure can leave thousands of partitions diverged, and each truncation takes a thread.
+const MAX_CONCURRENT_DISK_WORK: usize = 32;
+/// The longest wait of a fetch during [`DiskWork`]. Interrupting the fetch whenever one ends could
+/// cost a session and a connection each time.
+const DISK_WORK_FETCH_WAIT_MS: u64 = 10;
+
+/// The number of new logs in one response whose topic id the fetcher syncs itself. That is faster
+/// for a small topic, because its records need not be fetched again.
+const MAX_INLINE_SYNCS: u32 = 3;
+
+/// Work with fsyncs, for which the other partitions must not wait.
+#[derive(Clone, Copy)]
+enum DiskWork {
+    /// Makes a new log's topic id durable, which its first append needs.
+    SyncTopicId,
+    /// Truncates to the point of divergence, given the diverging epoch from the leader's response.
+    Diverged(EpochEnd),
+    /// Resets the log into the range of the leader's.
+    Reset { start: i64, end: i64 },
+}
 
 /// The state of a follower's rebuilds from remote storage; see [`super::tier_rebuild`].
 #[derive(Default)]
@@ -111,6 +137,10 @@ pub(crate) struct FetchStates {
     rebuilds: BTreeMap<PartitionKey, Rebuilds>,
     /// The partitions that must finish an fsync before their next fetch.
     syncing: Vec<PartitionKey>,
+    /// The partitions in `disk_work`. `None` if the assignment has changed since.
+    busy: BTreeMap<PartitionKey, Option<DiskWork>>,
+    disk_work: JoinSet<(PartitionKey, Result<Position, PartitionAppendError>)>,
+    disk_permits: Arc<Semaphore>,
 }
 
 impl FetchStates {
@@ -124,6 +154,9 @@ impl FetchStates {
             retries: BTreeMap::new(),
             rebuilds: BTreeMap::new(),
             syncing: Vec::new(),
+            busy: BTreeMap::new(),
+            disk_work: JoinSet::new(),
+            disk_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_DISK_WORK)),
         }
     }
 
@@ -155,8 +188,11 @@ impl FetchStates {
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 
-    /// Starts fetching a partition at its log end offset.
+    /// Starts fetching a partition at its log end offset, unless it has disk work.
     fn begin(&mut self, key: PartitionKey) {
+        if self.busy.contains_key(&key) {
+            return;
+        }
         let Some(followed) = self.followed.get(&key) else {
             return;
         };
@@ -167,13 +203,17 @@ impl FetchStates {
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.rebuilds.remove(&key);
+        self.busy.entry(key).and_modify(|it| *it = None);
         self.retries.remove(&key);
         self.session.forget(key);
         self.session.order.remove(&key);
     }
 
-    /// Resumes partitions whose backoff has ended. Returns the milliseconds to the next retry.
+    /// Resumes partitions whose disk work or backoff has ended. Returns the milliseconds until the
+    /// next call is due.
     pub(crate) fn retry(&mut self) -> Option<u64> {
+        self.resume_after_disk_work();
+
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<PartitionKey> = self
             .retries
@@ -185,10 +225,13 @@ impl FetchStates {
             self.retries.remove(&key);
             self.begin(key);
         }
+
+        let awaits_disk = self.busy.keys().any(|key| self.followed.contains_key(key));
         self.retries
             .values()
-            .min()
             .map(|&at_ms| at_ms.saturating_sub(now_ms))
+            .chain(awaits_disk.then_some(DISK_WORK_FETCH_WAIT_MS))
+            .min()
     }
 
     /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
@@ -238,20 +281,18 @@ impl FetchStates {
                     epoch: data.diverging_epoch.epoch,
                     end_offset: data.diverging_epoch.end_offset,
                 };
-                return unsettled.diverging.push((key, leader));
+                return self.set_aside(key, DiskWork::Diverged(leader));
             }
             ErrorCode::None => match followed
                 .partition
                 .has_hole(asked.fetch_offset, records_of(data))
             {
                 Ok(true) => {
-                    return unsettled.diverging.push((
-                        key,
-                        EpochEnd {
-                            epoch: asked.last_fetched_epoch,
-                            end_offset: asked.fetch_offset,
-                        },
-                    ));
+                    let hole = EpochEnd {
+                        epoch: asked.last_fetched_epoch,
+                        end_offset: asked.fetch_offset,
+                    };
+                    return self.set_aside(key, DiskWork::Diverged(hole));
                 }
                 Ok(false) => {
                     if asked.fetch_offset < data.high_watermark
@@ -264,6 +305,18 @@ impl FetchStates {
                         })
                     {
                         return unsettled.tiered.push((key, RebuildCause::Behind(offset)));
+                    }
+
+                    if !records_of(data).is_empty()
+                        && followed
+                            .partition
+                            .log()
+                            .is_ok_and(|log| log.has_unsynced_id())
+                    {
+                        unsettled.new_logs += 1;
+                        if unsettled.new_logs > MAX_INLINE_SYNCS {
+                            return self.set_aside(key, DiskWork::SyncTopicId);
+                        }
                     }
                     followed.append(&self.host, asked, data)
                 }
@@ -339,17 +392,63 @@ impl FetchStates {
         }
     }
 
-    /// Resumes fetching after the log was truncated.
-    pub(crate) fn changed(
-        &mut self,
-        key: PartitionKey,
-        position: Result<Position, PartitionAppendError>,
-    ) {
-        let asked = self.session.position(key);
-        self.followed
-            .entry(key)
-            .and_modify(|followed| followed.is_start_settled = false);
-        self.settle(key, require_new_position(asked, position));
+    /// Stops fetching a partition while a blocking thread works on its log, so that the other
+    /// partitions do not wait for the fsyncs. The partition checks the leader epoch on that thread.
+    fn set_aside(&mut self, key: PartitionKey, work: DiskWork) {
+        let (Some((partition, leader_epoch)), Some(asked)) =
+            (self.followed(key), self.session.position(key))
+        else {
+            return;
+        };
+        self.session.forget(key);
+        self.busy.insert(key, Some(work));
+
+        let run = move || match work {
+            DiskWork::SyncTopicId => {
+                let log = partition.log().map_err(PartitionAppendError::Refused)?;
+                log.sync_topic_id_and_epochs().map_err(AppendError::from)?;
+                partition.position(leader_epoch)
+            }
+            DiskWork::Diverged(leader) => {
+                debug!(
+                    "{}: the leader's epoch {} ends at {}",
+                    partition.topic_partition(),
+                    leader.epoch,
+                    leader.end_offset
+                );
+                require_new_position(asked, partition.truncate_to_leader(leader_epoch, leader))
+            }
+            DiskWork::Reset { start, end } => require_new_position(
+                asked,
+                partition.restart_as_follower(leader_epoch, start, end),
+            ),
+        };
+        let slots = Arc::clone(&self.disk_permits);
+        self.disk_work.spawn(Task::new(async move {
+            let _slot = slots.acquire().await;
+            // After a panic the partition backs off, as after any other failure.
+            let panicked = PartitionAppendError::Refused(ErrorCode::UnknownServerError);
+            let result = spawn_blocking(run).await.unwrap_or(Err(panicked));
+            (key, result)
+        }));
+    }
+
+    /// Resumes fetching the partitions whose disk work has ended.
+    fn resume_after_disk_work(&mut self) {
+        while let Some(Ok((key, result))) = self.disk_work.try_join_next() {
+            let work = self.busy.remove(&key).flatten();
+            if let (Some(work), Some(followed)) = (work, self.followed.get_mut(&key)) {
+                match work {
+                    DiskWork::SyncTopicId => {}
+                    DiskWork::Diverged(_) => followed.is_start_settled = false,
+                    DiskWork::Reset { .. } => followed.is_start_settled |= result.is_ok(),
+                }
+                self.settle(key, result);
+            } else {
+                // The result belongs to an earlier assignment.
+                self.begin(key);
+            }
+        }
     }
 
     /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
@@ -359,24 +458,15 @@ impl FetchStates {
         start: Result<i64, ErrorCode>,
         end: Result<i64, ErrorCode>,
     ) {
-        let (Some(followed), Some(asked)) =
-            (self.followed.get_mut(&key), self.session.position(key))
-        else {
+        if self.session.position(key).is_none() {
             return;
-        };
-        let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => require_new_position(
-                Some(asked),
-                block_for_sync(|| {
-                    followed
-                        .partition
-                        .restart_as_follower(followed.leader_epoch, start, end)
-                }),
-            ),
-            (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
-        };
-        followed.is_start_settled |= restarted.is_ok();
-        self.settle(key, restarted);
+        }
+        match (start, end) {
+            (Ok(start), Ok(end)) => self.set_aside(key, DiskWork::Reset { start, end }),
+            (Err(error), _) | (_, Err(error)) => {
+                self.settle(key, Err(PartitionAppendError::Refused(error)))
+            }
+        }
     }
 
     /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
@@ -430,8 +520,7 @@ impl FetchStates {
         }
         match &error {
             // The directory logs once that it is full.
-            PartitionAppendError::Log(ottla_log::storage::errors::AppendError::Storage(error))
-                if error.is_full() => {}
+            PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full() => {}
             PartitionAppendError::Log(_) => warn!(
                 "{name}: could not copy from broker {}, trying again: {error}",
                 self.leader
@@ -464,11 +553,11 @@ fn records_of(data: &PartitionData) -> &[u8] {
         .map_or(&[], |bytes| bytes)
 }
 
-/// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
+/// The partitions that need an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// Partitions that diverge from the leader, with the diverging epoch from its response.
-    pub(crate) diverging: Vec<(PartitionKey, EpochEnd)>,
+    /// The number of logs in this response whose topic id was not durable yet.
+    new_logs: u32,
     /// Partitions whose fetch offset is outside the leader's log.
     pub(crate) out_of_range: Vec<PartitionKey>,
     /// Partitions whose next records may be in remote storage.
@@ -477,11 +566,11 @@ pub(crate) struct FollowUps {
 
 /// Treats an unchanged position as an error, to avoid a busy loop of identical responses.
 fn require_new_position(
-    asked: Option<Position>,
+    asked: Position,
     result: Result<Position, PartitionAppendError>,
 ) -> Result<Position, PartitionAppendError> {
     match result {
-        Ok(position) if Some(position) == asked => {
+        Ok(position) if position == asked => {
             Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange))
         }
         result => result,

@@ -35,13 +35,18 @@ impl Backend {
         url: Option<&str>,
         names_brokers: bool,
     ) -> anyhow::Result<Backend> {
-        // The profile's server counts as auto-detected, like the local one.
-        let of_profile = ottla_cli::profile::service(session, options, "sql")
+        // A profile's server counts as auto-detected, like the local one. A client file selects its
+        // brokers, but has the credentials for a server that is named beside it.
+        let service = ottla_cli::profile::service(session, options, "sql")
             .ok()
-            .flatten()
-            .map(|service| service.url);
-        let is_given =
-            |flag: &str| options.has(flag) && (flag != "profile" || of_profile.is_none());
+            .flatten();
+        let is_of_file = service.as_ref().is_some_and(|it| it.profile.is_none());
+        let of_profile = service.map(|service| service.url);
+        let is_given = |flag: &str| match flag {
+            "profile" if of_profile.is_some() => false,
+            "command-config" if is_of_file && url.is_some() => false,
+            _ => options.has(flag),
+        };
         let [remote, direct] =
             [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
         let wants_server = url.is_some() || remote.is_some();

@@ -112,7 +112,7 @@ pub(crate) struct ListenerConfig {
     pub(crate) host_name: Option<String>,
 }
 
-/// The security settings that a co-located server inherits under `--secure`.
+/// The security settings that a co-located server inherits from its node.
 #[derive(Default)]
 pub(crate) struct InheritedSecurity {
     /// The users who may log in, unless the properties configure others.
@@ -434,7 +434,7 @@ fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<Processin
     let key = |name: &str| format!("ksql.logging.processing.{name}");
     let size = (
         keys.number(&key("topic.partitions"))?.unwrap_or(1),
-        keys.number(&key("topic.replication.factor"))?.unwrap_or(1),
+        keys.number(&key("topic.replication.factor"))?.unwrap_or(3),
     );
     let creation = keys
         .boolean(&key("topic.auto.create"))?

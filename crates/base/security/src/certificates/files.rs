@@ -1,5 +1,6 @@
 //! Generates the Kafka-compatible configuration files for nodes and clients.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::authority::Issued;
@@ -10,6 +11,8 @@ use crate::secret::Secret;
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const OVERWRITE_NOTICE: &str = "# `ottla certificates` overwrites this file.";
+
+pub(super) const CLUSTER_REPLICAS: &str = "default.replication.factor=3\nmin.insync.replicas=2\n\n";
 
 /// The files that [`user_files`] makes.
 pub(super) const USER_FILES: [&str; 5] = [
@@ -50,7 +53,7 @@ pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String
 }
 
 /// Returns the security properties for SASL_SSL, SSL and CONTROLLER, using files in `folder`.
-pub(super) fn node_security_properties(folder: &Path) -> String {
+pub fn node_security_properties(folder: &Path) -> String {
     let folder = escape(&folder.to_string_lossy());
     format!(
         "\
@@ -83,7 +86,18 @@ super.users=User:{NODE_USER};User:{ADMIN}
 }
 
 /// Returns the `server.properties` for a single node that advertises `host`.
-pub(super) fn server_properties(folder: &Path, host: &str) -> String {
+///
+/// Several hosts may be the names of one machine, so the file always works for a single node. With
+/// `may_be_cluster`, removing the lines for a single node leaves three replicas.
+pub(super) fn server_properties(folder: &Path, host: &str, may_be_cluster: bool) -> String {
+    let (cluster, single) = if may_be_cluster {
+        (
+            CLUSTER_REPLICAS,
+            "default.replication.factor=1\nmin.insync.replicas=1\n",
+        )
+    } else {
+        ("", "")
+    };
     let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) {
         host
     } else {
@@ -103,8 +117,8 @@ listeners=SASL_SSL://{bound}:9092,CONTROLLER://{bound}:9093,SSL://{bound}:9094
 advertised.listeners=SASL_SSL://{host}:9092,CONTROLLER://{host}:9093,SSL://{host}:9094
 controller.quorum.voters=1@{voter}:9093
 
-# With three nodes or more, remove these lines.
-offsets.topic.replication.factor=1
+{cluster}# With three nodes or more, remove these lines.
+{single}offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
@@ -121,6 +135,16 @@ pub fn service_url_property(service: &str) -> String {
     format!("ottla.{}.url", service.replace('-', "."))
 }
 
+/// Returns a client file's lines for the URLs of a service. Earlier releases take only one URL,
+/// from the first line, which begins with `prefix`. A comment lists all.
+pub fn service_lines(prefix: &str, key: &str, urls: &[&str]) -> String {
+    match urls {
+        [] => String::new(),
+        [only] => format!("{prefix}{key}={only}\n"),
+        [first, ..] => format!("{prefix}{key}={first}\n#! {key}={}\n", urls.join(",")),
+    }
+}
+
 fn indent_pem(pem: &str) -> String {
     pem.trim().replace('\n', " \\\n  ")
 }
@@ -135,12 +159,21 @@ fn truststore(state: &State) -> String {
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
     let (password, truststore) = (password.expose(), truststore(state));
+
+    let mut instances: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (key, url) in state.services.iter().chain(&state.instances) {
+        let name = key.split(' ').next().unwrap_or_default();
+        let urls = instances.entry(name).or_default();
+        if !urls.contains(&url.as_str()) {
+            urls.push(url);
+        }
+    }
+
     // These are comments, because programs built with earlier releases of Streams reject unknown
     // keys.
-    let services: String = state
-        .services
+    let services: String = instances
         .iter()
-        .map(|(name, url)| format!("#! {}={url}\n", service_url_property(name)))
+        .map(|(name, urls)| service_lines("#! ", &service_url_property(name), urls))
         .collect();
     format!(
         "{OVERWRITE_NOTICE}

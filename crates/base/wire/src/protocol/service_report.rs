@@ -14,7 +14,8 @@ pub enum State {
     Running,
     /// The process is running, but does not respond to the node.
     Silent,
-    /// The service's process has exited, and its replacement is not ready yet.
+    /// The service's process has exited and its replacement is not ready yet, or it is slow to
+    /// start.
     Restarting,
 }
 
@@ -29,10 +30,12 @@ pub struct ServiceReport {
     /// The service's name, as passed to `--with`.
     pub name: String,
     pub state: State,
-    /// The number of times the process has exited since the node started.
+    /// The number of times the process has exited since the service first became ready.
     pub ends: u64,
     /// The time (epoch milliseconds) and reason of the last exit.
     pub last_end: Option<(i64, String)>,
+    /// The connectors that have failed or have a failed task.
+    pub failed: Vec<String>,
 }
 
 pub fn to_json(services: &[ServiceReport]) -> String {
@@ -42,7 +45,7 @@ pub fn to_json(services: &[ServiceReport]) -> String {
             .find(|(state, _)| *state == it.state)
             .map(|(_, name)| *name);
         let (ended_ms, cause) = it.last_end.clone().unzip();
-        json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause })
+        json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause, "failed": it.failed })
     };
     services.iter().map(entry).collect::<Value>().to_string()
 }
@@ -56,6 +59,7 @@ pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
             last_end: it["endedMs"]
                 .as_i64()
                 .zip(it["cause"].as_str().map(str::to_owned)),
+            failed: serde_json::from_value(it["failed"].clone()).unwrap_or_default(),
         })
     };
     serde_json::from_slice::<Value>(text)

@@ -697,10 +697,13 @@ pub(super) fn is_static(name: &str) -> bool {
         || super::schema_validation::is_known(name)
         || super::backup::CONFIG_NAMES.contains(&name)
         || super::scrub::CONFIG_NAMES.contains(&name)
+        || config::formatting::NAMES.contains(&name)
         || ottla_controller::topic_policy::CONFIG_NAMES.contains(&name)
+        || name == super::SERVICES
         || name == super::HANG_TIMEOUT
         || name == super::BOOTSTRAP_TIMEOUT
-        || name == ottla_security::internal::INITIAL_USERS_FILE
+        || name == super::INITIAL_USERS_FILE
+        || name == super::METADATA_USERS_ENABLE
         || config::broker()
             .get(name)
             .is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)

@@ -19,6 +19,8 @@ mod group_bounds;
 mod listeners;
 mod log_config;
 mod metrics;
+#[doc(hidden)]
+pub mod overrides;
 mod prefixes;
 #[doc(hidden)]
 pub mod references;
@@ -59,7 +61,7 @@ use ottla_log::metadata::config::{
 };
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
-use ottla_security::internal::INITIAL_USERS_FILE;
+use ottla_security::internal::{INITIAL_USERS_FILE, METADATA_USERS_ENABLE};
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::{config_providers, suggest};
@@ -70,6 +72,9 @@ use crate::config::authorizer as access_settings;
 /// it as a plug-in config.
 #[doc(hidden)]
 pub const METRICS_LISTENER: &str = "metrics.listener";
+/// The services that `ottla serve` runs beside the node, in the syntax of `--with`. Not in Kafka.
+#[doc(hidden)]
+pub const SERVICES: &str = "ottla.services";
 /// Validates compressed batches by their header alone. Not in Kafka.
 const TRUST_COMPRESSED_BATCHES: &str = "log.trust.compressed.batches";
 /// How long a file call may take before its directory fails. Not in Kafka.
@@ -865,6 +870,7 @@ fn parse_trust_compressed_batches(
 pub fn is_secret(name: &str) -> bool {
     let name = metrics::tls_setting(name).unwrap_or(name);
     name == metrics::PASSWORD
+        || name == config::formatting::SCRAM_CREDENTIALS
         || schema_validation::is_secret(name)
         || tiering::is_secret(name)
         || definition(name).is_some_and(Definition::is_sensitive)
@@ -887,17 +893,20 @@ fn is_known(name: &str) -> bool {
     let prefixes = ["config.providers.", "rsm.config.", "rlmm.config."];
     [
         METRICS_LISTENER,
+        SERVICES,
         TRUST_COMPRESSED_BATCHES,
         HANG_TIMEOUT,
         DEATH_WATCH_ENABLE,
         BOOTSTRAP_TIMEOUT,
         INITIAL_USERS_FILE,
+        METADATA_USERS_ENABLE,
     ]
     .contains(&name)
         || metrics::is_known(name)
         || schema_validation::is_known(name)
         || backup::CONFIG_NAMES.contains(&name)
         || scrub::CONFIG_NAMES.contains(&name)
+        || config::formatting::NAMES.contains(&name)
         || is_non_secret_extension(name)
         || variables::is_known(name)
         || access_settings::AUTHORIZER_CONFIGS.contains(&name)

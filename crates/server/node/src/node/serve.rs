@@ -1,8 +1,8 @@
 //! `ottla serve`: runs a node from the command line.
 //!
 //! Standard output gets one line when the node is ready, one with connection details under
-//! `--secure`, and one per `--with` service. Everything else goes to standard error. A startup
-//! failure prints a one-line reason and exits with code 1.
+//! `--secure`, and one per service when that is ready. Everything else goes to standard error. A
+//! startup failure prints a one-line reason and exits with code 1.
 
 pub(super) mod advice;
 pub(crate) mod check;
@@ -37,6 +37,7 @@ use self::secure::SecureSetup;
 use self::services::{Host, RunningServices};
 use super::load_bar::{LoadBar, StderrLogWriter};
 use super::missing_disk;
+use super::self_format;
 use super::server::Server;
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
@@ -100,7 +101,7 @@ pub(crate) fn main_with(
     );
     match logging
         .map_err(anyhow::Error::msg)
-        .and_then(|()| run(options, open_validator, read_topics))
+        .and_then(|()| run(options, colocated_services, open_validator, read_topics))
     {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -112,6 +113,7 @@ pub(crate) fn main_with(
 
 fn run(
     mut options: Options,
+    colocated_services: &[ColocatedService],
     open_validator: ValidatorFactory,
     read_topics: ReadTopics,
 ) -> anyhow::Result<()> {
@@ -125,7 +127,7 @@ fn run(
         );
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
-    services::take_from_file(&mut options.services, &mut file)?;
+    options.take_services(colocated_services, &mut file)?;
     let secured = options
         .secure
         .then(|| SecureSetup::node(&options, &mut file.properties))
@@ -142,6 +144,7 @@ fn run(
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+    self_format::format_from_properties(&config)?;
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {
         // With a properties file, an empty node may be joining an existing cluster.
@@ -262,11 +265,13 @@ async fn serve(
     };
     drop(bar);
     // Start the services first, because scripts treat the node's ready line as "all ready".
+    let current = server.config();
     let mut colocated_services = RunningServices::default();
     let host = Host {
         bootstrap_servers: server.address(),
+        addresses: &server.addresses,
         certificates: secured.map(|secured| &secured.directory),
-        properties: config.originals(),
+        config: &current,
         json_log: options.json_log,
     };
     let starting = async {

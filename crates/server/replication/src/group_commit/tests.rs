@@ -12,7 +12,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 use ottla_wire::protocol::records::Records;
 use tokio::runtime::{Builder, Runtime};
@@ -38,6 +38,15 @@ struct Fixture {
 
 impl Fixture {
     fn new(config: LogConfig, leader: i32, replicas: &[i32]) -> Fixture {
+        Fixture::with_topic_id(config, leader, replicas, None)
+    }
+
+    fn with_topic_id(
+        config: LogConfig,
+        leader: i32,
+        replicas: &[i32],
+        topic_id: Option<Uuid>,
+    ) -> Fixture {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .max_blocking_threads(1)
@@ -78,12 +87,13 @@ impl Fixture {
             TopicPartition::new("t", 0),
             SystemClock::shared(),
         );
-        let options = LogOptions::new(
+        let mut options = LogOptions::new(
             dir.path().join("t-0"),
             name.clone(),
             Arc::new(config),
             Arc::clone(&clock),
         );
+        options.topic_id = topic_id;
         let log = Arc::new(Log::open(options).expect("opened"));
         let host = Arc::new(Host::new(BROKER, Arc::clone(&clock), 30_000));
         let partition = Arc::new(Partition::new(
@@ -150,6 +160,13 @@ impl Fixture {
         copies.take((TOPIC, 0), &data, &mut FollowUps::default());
         assert_eq!(self.log.log_end_offset(), 1);
         copies
+    }
+
+    /// Runs the truncations that `copies` has started, until their partitions are fetched again.
+    fn finish_truncations(&self, copies: &mut FetchStates) {
+        while copies.retry().is_some() {
+            self.runtime.block_on(tokio::task::yield_now());
+        }
     }
 }
 
@@ -300,5 +317,101 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
         it.runtime
             .block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await })
             .expect("flushed");
+    }
+}
+
+fn next_fetch_offset(copies: &FetchStates, index: i32) -> Option<i64> {
+    let position = copies.session.position((TOPIC, index));
+    position.map(|position| position.fetch_offset)
+}
+
+/// Returns the response of a leader that has none of the follower's records.
+fn diverging_response() -> PartitionData {
+    PartitionData {
+        diverging_epoch: EpochEndOffset {
+            epoch: EPOCH,
+            end_offset: 0,
+            ..Default::default()
+        },
+        ..Default::default()
+    }
+}
+
+#[test]
+fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
+    for (is_reset, end_offset) in [(false, 0), (true, 5)] {
+        let [it, other] = [(); 2].map(|()| Fixture::new(LogConfig::default(), 2, &[BROKER, 2]));
+        let _entered = it.runtime.enter();
+        let mut copies = it.copied();
+        copies.follow((TOPIC, 1), Arc::clone(&other.partition), EPOCH);
+
+        let held = it.hold_syncs();
+        if is_reset {
+            copies.restart((TOPIC, 0), Ok(5), Ok(9));
+        } else {
+            copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+        }
+        let data = PartitionData {
+            records: Some(Records::Bytes(batch(0))),
+            ..Default::default()
+        };
+        copies.take((TOPIC, 1), &data, &mut FollowUps::default());
+        assert!(copies.retry().is_some());
+        assert_eq!(next_fetch_offset(&copies, 0), None);
+        assert_eq!(next_fetch_offset(&copies, 1), Some(1));
+        assert_eq!(it.log.log_end_offset(), 1);
+
+        drop(held);
+        it.finish_truncations(&mut copies);
+        assert_eq!(it.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
+    }
+}
+
+#[test]
+fn a_fetcher_syncs_only_a_few_new_logs_itself() {
+    let new_log = |()| Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
+    let logs = [(); 4].map(new_log);
+    let last = &logs[3];
+    let _entered = last.runtime.enter();
+    let mut copies = FetchStates::new(2, Arc::clone(&last.host), 1000);
+    let data = PartitionData {
+        records: Some(Records::Bytes(batch(0))),
+        ..Default::default()
+    };
+
+    let (held, mut response) = (last.hold_syncs(), FollowUps::default());
+    for (index, it) in (0..4).rev().zip(&logs) {
+        copies.follow((TOPIC, index), Arc::clone(&it.partition), EPOCH);
+        copies.take((TOPIC, index), &data, &mut response);
+    }
+    assert_eq!(next_fetch_offset(&copies, 1), Some(1));
+    assert_eq!(next_fetch_offset(&copies, 0), None);
+
+    drop(held);
+    last.finish_truncations(&mut copies);
+    assert!(!last.log.has_unsynced_id());
+    assert_eq!(next_fetch_offset(&copies, 0), Some(0));
+}
+
+#[test]
+fn a_partition_that_is_assigned_again_waits_for_its_truncation_which_a_new_epoch_fences() {
+    for (leader_epoch, end_offset) in [(EPOCH, 0), (EPOCH + 1, 1)] {
+        let it = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
+        let _entered = it.runtime.enter();
+        let mut copies = it.copied();
+        let held = it.hold_syncs();
+        copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+
+        let mut registration = it.partition.registration();
+        Arc::make_mut(&mut registration).leader_epoch = leader_epoch;
+        it.partition.update(&registration);
+        copies.follow((TOPIC, 0), Arc::clone(&it.partition), leader_epoch);
+        assert_eq!(next_fetch_offset(&copies, 0), None);
+
+        drop(held);
+        it.finish_truncations(&mut copies);
+        assert_eq!(it.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
     }
 }

@@ -80,11 +80,24 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("", &["connect-to", "to-connect-to"]),
     ("", &[CLIENT_PROPERTY]),
     ("cluster", &["topic", "name"]),
+    (
+        "cluster",
+        &[
+            "with",
+            "remote*",
+            "override",
+            "days",
+            "config-dir",
+            "data-dir",
+            "new-id",
+        ],
+    ),
     ("profile", &["connect-url", "sql-url", "use"]),
     ("sql", &["keep-case"]),
     ("-console-", &["partitioner", "print-offsets"]),
     ("ottla produce", &["partitioner", "print-offsets"]),
     ("ottla consume", &["partitioner"]),
+    ("users", &["format"]),
 ];
 
 /// Keeps only the flags that were introduced earliest.
