@@ -70,6 +70,7 @@ struct FollowedPartition {
     /// Whether the log is known to continue the leader's. Checked only before the first fetch and
     /// after a truncation, because later the leader may be adding the replica to the ISR.
     is_start_settled: bool,
+    /// The failures since the last response that could be appended.
     failures: u32,
 }
 
@@ -94,6 +95,7 @@ impl FollowedPartition {
         let position = self
             .partition
             .append_as_follower(self.leader_epoch, &fetched)?;
+        self.failures = 0;
         self.partition.copy_state.copied(data.high_watermark);
         if !records.is_empty() {
             host.counters.incoming.add(
@@ -186,6 +188,11 @@ impl FetchStates {
         self.followed
             .get(&key)
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn failures(&self, key: PartitionKey) -> u32 {
+        self.followed[&key].failures
     }
 
     /// Starts fetching a partition at its log end offset, unless it has disk work.
@@ -484,7 +491,7 @@ impl FetchStates {
                     };
                     return self.session.want(key, followed.leader_epoch, question);
                 }
-                (followed.is_start_settled, followed.failures) = (true, 0);
+                followed.is_start_settled = true;
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms)

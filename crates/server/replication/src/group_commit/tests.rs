@@ -369,6 +369,29 @@ fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
 }
 
 #[test]
+fn the_backoff_grows_until_a_fetch_succeeds() {
+    let it = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
+    let _entered = it.runtime.enter();
+    let mut copies = it.copied();
+    let rejection = PartitionData {
+        error_code: ErrorCode::NotLeaderOrFollower.code(),
+        ..Default::default()
+    };
+
+    for failures in 1..=3 {
+        copies.take((TOPIC, 0), &rejection, &mut FollowUps::default());
+        while copies.retry().is_some() {
+            std::thread::yield_now();
+        }
+        assert_eq!(copies.failures((TOPIC, 0)), failures);
+    }
+
+    let no_records = PartitionData::default();
+    copies.take((TOPIC, 0), &no_records, &mut FollowUps::default());
+    assert_eq!(copies.failures((TOPIC, 0)), 0);
+}
+
+#[test]
 fn a_fetcher_syncs_only_a_few_new_logs_itself() {
     let new_log = |()| Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
     let logs = [(); 4].map(new_log);
