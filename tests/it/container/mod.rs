@@ -1,6 +1,7 @@
-//! Tests the two commands used by the image's scripts. `tests/interop/containers` tests the image.
+//! Tests the commands used by the image's scripts. `tests/interop/containers` tests the image.
 
 mod clusters;
+mod entry_point;
 mod secured;
 
 use std::process::{Command, Output, Stdio};

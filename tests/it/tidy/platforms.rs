@@ -43,6 +43,10 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
         "the metrics are absent",
     ),
     (
+        "crates/server/node/src/node/container/image.rs",
+        "it runs in the image",
+    ),
+    (
         "crates/server/node/src/node/missing_disk/mounts.rs",
         "the mounts are unknown, and only a hard link is evidence",
     ),

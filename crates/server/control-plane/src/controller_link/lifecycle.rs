@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use ottla_controller::operation::EndedBroker;
 use ottla_log::metadata::cache::MetadataCache;
+use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::runtimes::Runtimes;
 use ottla_server_common::tasks::spawn_on;
@@ -29,6 +30,7 @@ use super::heartbeat_trigger::{BrokerLocation, HeartbeatTrigger};
 use crate::config::BrokerConfig;
 use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 
+const REGISTRATION_TIMEOUT_CONFIG: &str = "initial.broker.registration.timeout.ms";
 const REGISTRATION_BACKOFF: Duration = Duration::from_millis(500);
 /// The heartbeat interval while the broker is waiting to be unfenced.
 const FENCED_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -54,6 +56,9 @@ pub struct LifecycleOptions {
     pub(crate) heartbeat_timeout: Duration,
     /// `initial.broker.registration.timeout.ms`.
     pub(crate) registration_timeout: Duration,
+    /// Whether that timeout counts only while a controller answers. This is the default in a
+    /// container, where an exit would only delay the next attempt by the restart backoff.
+    pub(crate) waits_for_quorum: bool,
     pub(crate) cordoned: CordonedDirectories,
 }
 
@@ -69,7 +74,9 @@ impl LifecycleOptions {
             registration,
             heartbeat_interval: millis("broker.heartbeat.interval.ms"),
             heartbeat_timeout: millis("broker.session.timeout.ms") / 2,
-            registration_timeout: millis("initial.broker.registration.timeout.ms"),
+            registration_timeout: millis(REGISTRATION_TIMEOUT_CONFIG),
+            waits_for_quorum: std::env::var_os(IN_CONTAINER_ENV).is_some()
+                && !config.originals().contains_key(REGISTRATION_TIMEOUT_CONFIG),
             cordoned,
         }
     }
@@ -215,16 +222,20 @@ impl LifecycleTask {
                         started = Instant::now();
                         REGISTRATION_BACKOFF
                     }
-                    // Only the initial registration times out. Re-registration retries
-                    // indefinitely.
-                    Err(code)
-                        if self.controller.broker_epoch() < 0
-                            && started.elapsed() >= self.options.registration_timeout =>
-                    {
-                        self.state.send_replace(State::NotRegistered(code));
-                        return;
-                    }
                     Err(code) => {
+                        let lacks_quorum =
+                            matches!(code, ErrorCode::RequestTimedOut | ErrorCode::NotController);
+                        if lacks_quorum && self.options.waits_for_quorum {
+                            started = Instant::now();
+                        } else if self.controller.broker_epoch() < 0
+                            && started.elapsed() >= self.options.registration_timeout
+                        {
+                            // Only the initial registration times out. Re-registration retries
+                            // indefinitely.
+                            self.state.send_replace(State::NotRegistered(code));
+                            return;
+                        }
+
                         if refusal.replace(code) != Some(code) {
                             self.log_registration_failure(code);
                         }

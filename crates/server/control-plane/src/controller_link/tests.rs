@@ -367,21 +367,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
     };
     let mock = mock.await;
     let node = node(&mock.leader);
-    let options = LifecycleOptions {
-        registration: BrokerOptions {
-            cluster_id: "cluster".to_owned(),
-            listeners: Vec::new(),
-            rack: None,
-            directories: vec![Uuid::from_u128(1 << 100)],
-            previous_broker_epoch: -1,
-            incarnation_id: Uuid::from_u128(1 << 101),
-        },
-        // Only state changes trigger a heartbeat in this test.
-        heartbeat_interval: Duration::from_secs(3600),
-        heartbeat_timeout: Duration::from_secs(5),
-        registration_timeout: Duration::from_secs(60),
-        cordoned: Box::new(Vec::new),
-    };
+    let options = lifecycle_options();
     let runtimes = ottla_server_common::runtimes::Runtimes::new(None);
     let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&metadata), &runtimes, options);
     lifecycle.wait_until_unfenced().await.expect("registered");
@@ -403,6 +389,60 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
     }
     lifecycle.controlled_shutdown(Duration::from_secs(60)).await;
     assert_eq!(log.lock().last(), Some(&true));
+}
+
+fn lifecycle_options() -> LifecycleOptions {
+    LifecycleOptions {
+        registration: BrokerOptions {
+            cluster_id: "cluster".to_owned(),
+            listeners: Vec::new(),
+            rack: None,
+            directories: vec![Uuid::from_u128(1 << 100)],
+            previous_broker_epoch: -1,
+            incarnation_id: Uuid::from_u128(1 << 101),
+        },
+        // Only state changes trigger a heartbeat in these tests.
+        heartbeat_interval: Duration::from_secs(3600),
+        heartbeat_timeout: Duration::from_secs(5),
+        registration_timeout: Duration::from_secs(60),
+        waits_for_quorum: false,
+        cordoned: Box::new(Vec::new),
+    }
+}
+
+#[tokio::test]
+async fn a_broker_that_waits_for_its_quorum_gives_up_only_when_it_is_refused() {
+    let (unanswered, refused) = (ErrorCode::RequestTimedOut, ErrorCode::InconsistentClusterId);
+    for (waits_for_quorum, expected) in [(false, unanswered), (true, refused)] {
+        let registrations = Arc::new(AtomicUsize::new(0));
+        let mock = Mock::start(2, move |asked: &mut MockRequest| {
+            asked.on(|_: BrokerRegistrationRequest| {
+                let is_first = registrations.fetch_add(1, Ordering::SeqCst) == 0;
+                let code = if is_first { unanswered } else { refused };
+                BrokerRegistrationResponse {
+                    error_code: code.code(),
+                    ..Default::default()
+                }
+            });
+        });
+        let mock = mock.await;
+        let node = node(&mock.leader);
+        let options = LifecycleOptions {
+            registration_timeout: Duration::ZERO,
+            waits_for_quorum,
+            ..lifecycle_options()
+        };
+
+        let runtimes = ottla_server_common::runtimes::Runtimes::new(None);
+        let lifecycle = Lifecycle::start(
+            &node.controller,
+            Arc::new(MetadataCache::new()),
+            &runtimes,
+            options,
+        );
+
+        assert_eq!(lifecycle.wait_until_unfenced().await, Err(expected));
+    }
 }
 
 #[tokio::test]

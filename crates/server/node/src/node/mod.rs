@@ -11,6 +11,7 @@ mod hand_over;
 mod housekeeping;
 mod hung_disks;
 mod load_bar;
+mod memory_file;
 mod missing_disk;
 mod parts;
 mod pauses;

@@ -5,7 +5,6 @@
 //! bootstraps its own cluster, which would cause a split brain. Voters start one together only
 //! after all have said that they are empty, or after `controller.quorum.bootstrap.timeout.ms`.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -20,11 +19,10 @@ use ottla_security::internal::escape_property;
 use ottla_tiered_storage::backup::install::IN_PROGRESS_MARKER;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::process::executable_path;
-use tempfile::NamedTempFile;
 use tracing::{info, warn};
 
-use super::bootstrap_check;
 use super::parts::format_options;
+use super::{bootstrap_check, memory_file};
 
 /// The prefixes of the settings that `kafka-storage format` reads.
 const STORAGE_SETTINGS: &str = "node.id process.roles listeners advertised.listeners controller. \
@@ -69,20 +67,21 @@ pub(super) fn format_from_properties(config: &BrokerConfig) -> anyhow::Result<()
     }
 
     // A new file has the effect of `--override` too, and keeps credentials off the command line.
-    let mut file = NamedTempFile::new().context("cannot create a temporary file")?;
+    let mut text = String::new();
     for (name, value) in config.originals() {
         if STORAGE_SETTINGS
             .split(' ')
             .any(|prefix| name.starts_with(prefix))
         {
-            writeln!(file, "{name}={}", escape_property(value))
-                .context("cannot write a temporary file")?;
+            text += &format!("{name}={}\n", escape_property(value));
         }
     }
+    let (_file, path) =
+        memory_file::create(text.as_bytes()).context("cannot create a temporary file")?;
 
     let program = executable_path().context("cannot find the current executable")?;
     let mut storage = storage_command(&program, id);
-    storage.arg("--config").arg(file.path());
+    storage.arg("--config").arg(path);
     if !config.originals().contains_key(INITIAL_CONTROLLERS) {
         storage.arg("--no-initial-controllers");
     }

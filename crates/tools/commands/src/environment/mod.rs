@@ -109,7 +109,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if cluster::has_other_nodes(&given, variables).map_err(Error::msg)? {
         defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
-    let all = merge_properties(defaults, mounted, set);
+    let mut all = merge_properties(defaults, mounted, set);
+    volumes::avoid_anonymous_volume(session, &mut all);
     cluster::check_zookeeper(
         session,
         &given,

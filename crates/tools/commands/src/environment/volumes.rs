@@ -1,6 +1,7 @@
-//! Detects a data volume mounted at another Kafka image's data path, and uses it for `log.dirs`.
+//! Chooses log directories that are on the volume which the user has mounted: at another Kafka
+//! image's data path, or above the image's own anonymous volume.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_cli::session::Session;
 use ottla_log::metadata::config::directory_names;
@@ -17,6 +18,19 @@ const VOLUMES: [(&str, &str); 5] = [
     ("/bitnami/kafka/data", "/bitnami/kafka/data"),
 ];
 
+/// Returns the mounts of this process, in the format of proc_pid_mountinfo(5).
+fn read_mountinfo() -> String {
+    std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()
+}
+
+/// Returns each mount's path within its file system, and its mount point.
+fn mounts(mountinfo: &str) -> impl Iterator<Item = (&str, &str)> {
+    mountinfo.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(3);
+        fields.next().zip(fields.next())
+    })
+}
+
 /// Defaults `log.dirs` to a detected volume. A volume that already has data overrides a mounted
 /// config file, because earlier releases preferred the volume and ignored Bitnami's file.
 pub(super) fn choose(
@@ -26,12 +40,8 @@ pub(super) fn choose(
     is_bitnamis: bool,
     set: &mut Properties,
 ) {
-    let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
-    let is_mounted = |place: &str| {
-        mounts
-            .lines()
-            .any(|line| line.split(' ').nth(1) == Some(place))
-    };
+    let mountinfo = read_mountinfo();
+    let is_mounted = |place: &str| mounts(&mountinfo).any(|(_, point)| point == place);
     let Some(default) = defaults
         .get_mut("log.dirs")
         .filter(|_| !set.contains_key("log.dirs"))
@@ -57,9 +67,164 @@ pub(super) fn choose(
     }
 }
 
+/// Handles a volume at `/var/lib/kafka`, over whose `data` the runtime mounts an anonymous volume
+/// because the image declares one.
+///
+/// Kubernetes deletes that volume with the container, so new directories go beside it. Docker
+/// Compose keeps it when it recreates a container, so there the data stays in it, with a warning.
+pub(super) fn avoid_anonymous_volume(session: &mut Session, all: &mut Properties) {
+    let in_kubernetes = session.variable("KUBERNETES_SERVICE_HOST").is_some();
+    let data = Path::new("/var/lib/kafka/data");
+
+    for warning in relocate(all, data, &read_mountinfo(), in_kubernetes) {
+        session.warn(warning);
+    }
+}
+
+/// Replaces the directories below `data` that belong beside it, and returns the warnings.
+fn relocate(all: &mut Properties, data: &Path, mountinfo: &str, may_move: bool) -> Vec<String> {
+    let hidden = hidden_volume(mountinfo, data);
+    let persistent = data.with_file_name("persistent-data");
+    let has_data = |dir: &Path| dir.join(META_PROPERTIES).exists();
+
+    let mut warnings = Vec::new();
+    let mut choose_dir = |name: &str| {
+        let dir = Path::new(name.trim());
+        let Ok(rest) = dir.strip_prefix(data) else {
+            return name.to_owned();
+        };
+        let moved: PathBuf = persistent.iter().chain(rest).collect();
+        let can_move = || may_move && hidden.is_some() && std::fs::create_dir_all(&moved).is_ok();
+
+        if !has_data(dir) && (has_data(&moved) || can_move()) {
+            warnings.push(format!(
+                "the data is in {}, because the volume that holds it is not mounted at {}",
+                moved.display(),
+                data.display()
+            ));
+            return moved.display().to_string();
+        }
+        if let Some(volume) = hidden {
+            warnings.push(format!(
+                "{name} is NOT in the volume at {volume}, but in an anonymous one that a new \
+                 container may not get; copy the data into your volume, and mount that at {}",
+                data.display()
+            ));
+        }
+        name.to_owned()
+    };
+
+    for config in directory_names::DIRECTORY_CONFIGS {
+        if let Some(list) = all.get_mut(config) {
+            let dirs: Vec<String> = list.split(',').map(&mut choose_dir).collect();
+            *list = dirs.join(",");
+        }
+    }
+    warnings
+}
+
+/// Returns the mount point of a volume above `data`, if `data` is an anonymous volume.
+fn hidden_volume<'a>(mountinfo: &'a str, data: &Path) -> Option<&'a str> {
+    // Docker, Podman and containerd name an anonymous volume with 64 hexadecimal digits.
+    let (source, _) = mounts(mountinfo)
+        .filter(|(_, point)| Path::new(point) == data)
+        .last()?;
+    let name = source.trim_end_matches("/_data").rsplit('/').next()?;
+    let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+
+    let parent = data.parent().filter(|_| is_anonymous)?;
+    mounts(mountinfo)
+        .map(|(_, point)| point)
+        .find(|point| *point != "/" && parent.starts_with(point))
+}
+
 /// Returns whether the configured log directories are already formatted.
 pub(super) fn is_formatted(properties: &Properties) -> bool {
     directory_names::named(properties)
         .into_iter()
         .any(|(_, dir)| Path::new(dir).join(META_PROPERTIES).exists())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A container's `/var/lib/kafka`.
+    struct Parent(tempfile::TempDir);
+
+    impl Parent {
+        fn new() -> Parent {
+            Parent(tempfile::tempdir().expect("a directory"))
+        }
+
+        fn format(&self, dir: &str) {
+            let dir = self.0.path().join(dir);
+            std::fs::create_dir_all(&dir).expect("created");
+            std::fs::write(dir.join(META_PROPERTIES), "").expect("written");
+        }
+
+        /// Returns `log.dirs` and the warnings. `~` is this directory, `ID` an anonymous volume's
+        /// name, and each mount is a source and a mount point.
+        fn choose(&self, dirs: &str, mounts: &[&str], in_kubernetes: bool) -> (String, String) {
+            let own = self.0.path().display().to_string();
+            let fill = |text: &str| text.replace("ID", &"0f".repeat(32)).replace('~', &own);
+            let lines: Vec<String> = ["/ /"]
+                .iter()
+                .chain(mounts)
+                .map(|mount| format!("30 20 8:1 {} rw - ext4 /dev/sda1 rw", fill(mount)))
+                .collect();
+            let mut all = Properties::from([("log.dirs".to_owned(), fill(dirs))]);
+
+            let data = self.0.path().join("data");
+            let warnings = relocate(&mut all, &data, &lines.join("\n"), in_kubernetes);
+            (all["log.dirs"].replace(&own, "~"), warnings.concat())
+        }
+    }
+
+    const CONTAINERD: [&str; 2] = ["/ ~", "/containerd/containers/ID/volumes/ID ~/data"];
+    const DOCKER: [&str; 2] = ["/volumes/kafka/_data ~", "/volumes/ID/_data ~/data"];
+
+    #[test]
+    fn a_claim_above_the_anonymous_volume_gets_the_data_and_keeps_it() {
+        let parent = Parent::new();
+        let (dirs, warning) = parent.choose("~/data,~/data/b,~/database", &CONTAINERD, true);
+        assert_eq!(dirs, "~/persistent-data,~/persistent-data/b,~/database");
+        assert!(warning.contains("the data is in"), "{warning}");
+
+        // Another runtime may not create anonymous volumes.
+        parent.format("persistent-data");
+        let (dirs, _) = parent.choose("~/data", &["/ ~"], false);
+        assert_eq!(dirs, "~/persistent-data");
+    }
+
+    #[test]
+    fn data_stays_in_the_anonymous_volume_with_a_warning_if_it_cannot_move() {
+        let (new, formatted, unwritable) = (Parent::new(), Parent::new(), Parent::new());
+        formatted.format("data");
+        std::fs::write(unwritable.0.path().join("persistent-data"), "").expect("written");
+
+        for (parent, mounts, in_kubernetes) in [
+            (new, DOCKER, false),
+            (formatted, DOCKER, true),
+            (unwritable, CONTAINERD, true),
+        ] {
+            let (dirs, warning) = parent.choose("~/data", &mounts, in_kubernetes);
+            assert_eq!(dirs, "~/data");
+            assert!(warning.contains("is NOT in the volume"), "{warning}");
+        }
+    }
+
+    #[test]
+    fn other_volumes_are_used_without_a_warning() {
+        let cases: [&[&str]; 4] = [
+            &["/volumes/ID/_data ~/data"],
+            &["/ ~"],
+            &["/ ~", "/volumes/kafka/_data ~/data"],
+            &["/ ~", "/volumes/ID/_data/local-path/pvc-1 ~/data"],
+        ];
+        for mounts in cases {
+            let chosen = Parent::new().choose("~/data", mounts, true);
+            assert_eq!(chosen, ("~/data".to_owned(), String::new()), "{mounts:?}");
+        }
+    }
 }

@@ -1,7 +1,6 @@
 //! Chooses the options with which [`self_format`] formats a container's new log directories.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Error, bail};
@@ -14,10 +13,9 @@ use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_wire::common::config_providers;
 use ottla_wire::internal::Collect;
-use tempfile::NamedTempFile;
 
 use super::print_notice;
-use crate::node::{bootstrap_check, missing_disk, self_format};
+use crate::node::{bootstrap_check, memory_file, missing_disk, self_format};
 
 /// The default cluster id of the `apache/kafka` image.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -99,18 +97,10 @@ pub(super) fn format_if_new(
     // Pass passwords in files, because command lines are visible to all local users.
     let mut files = Vec::new();
     let mut keep = |text: &str| -> anyhow::Result<String> {
-        let beside = file
-            .parent()
-            .filter(|dir| !dir.as_os_str().is_empty())
-            .unwrap_or(Path::new("."));
-        let mut kept = NamedTempFile::new_in(beside)
-            .or_else(|_| NamedTempFile::new())
-            .context("cannot create a temporary file")?;
-        kept.write_all(text.as_bytes())
-            .context("cannot write a temporary file")?;
-        let path = kept.path().display().to_string();
+        let (kept, path) =
+            memory_file::create(text.as_bytes()).context("cannot create a temporary file")?;
         files.push(kept);
-        Ok(path)
+        Ok(path.display().to_string())
     };
     // Ignore errors: `ottla environment` already rejected incomplete accounts if a listener needs
     // them.

@@ -1,4 +1,4 @@
-//! The container health check. It contacts only the node's own ports, without credentials.
+//! The container health check. It contacts only the container's own ports, without credentials.
 //!
 //! Invariant: the check depends on no other node or advertised host name. Docker Swarm adds a
 //! container to DNS only once it is healthy, so controllers would otherwise deadlock.
@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use ottla_wire::common::config_providers;
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 /// The properties that determine a node's listener addresses.
 const ADDRESS_PROPERTIES: [&str; 11] = [
@@ -38,13 +39,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A length-prefixed ApiVersions v0 request with correlation id 0 and a null client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-fn addresses_file(file: &Path) -> PathBuf {
-    file.with_extension("addresses")
-}
+/// The most that is read of a service's response.
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
-/// Writes the resolved listener addresses next to the properties file. The health check cannot
+/// Writes the resolved listener addresses to the first writable file. The health check cannot
 /// resolve them, because it lacks the environment variables set by startup scripts.
-pub(super) fn write_addresses_file(file: &Path, config: &BrokerConfig) -> io::Result<()> {
+pub(super) fn write_addresses_file(
+    [first, second]: &[PathBuf; 2],
+    config: &BrokerConfig,
+) -> io::Result<()> {
     let is_address = |name: &str| {
         ADDRESS_PROPERTIES.contains(&name) && (name != "process.roles" || config.roles_are_given())
     };
@@ -55,14 +58,27 @@ pub(super) fn write_addresses_file(file: &Path, config: &BrokerConfig) -> io::Re
     let lines: Vec<String> = addresses
         .map(|(name, value)| format!("{name}={}\n", value.replace(['\r', '\n'], " ")))
         .collect();
-    std::fs::write(addresses_file(file), lines.concat())
+    let text = lines.concat();
+    std::fs::write(first, &text).or_else(|_| std::fs::write(second, &text))
 }
 
-/// Returns the file from which to read listener addresses, given the node's properties `file`.
-pub(super) fn properties_file(file: &Path) -> PathBuf {
-    Some(addresses_file(file))
-        .filter(|noted| noted.exists())
-        .unwrap_or_else(|| file.to_owned())
+/// Succeeds if the service at `HOST:PORT` is serving. Its probes need neither TLS nor a login.
+pub(super) fn check_service(address: &str) -> anyhow::Result<()> {
+    let ask = || -> anyhow::Result<()> {
+        let (host, port) = split_host_port(address, BracketMode::Any).unwrap_or_default();
+        let mut stream = connect(host, port.parse()?)?;
+        stream.write_all(b"GET /serving HTTP/1.0\r\n\r\n")?;
+
+        let mut start = [0; "HTTP/1.0 200".len()];
+        stream.read_exact(&mut start)?;
+        // Read the rest, so that closing the socket does not cause a TCP reset.
+        let _ = io::copy(&mut stream.take(MAX_RESPONSE_BYTES), &mut io::sink());
+
+        let start = String::from_utf8_lossy(&start);
+        ensure!(start.ends_with(" 200"), "it answers {start:?}");
+        Ok(())
+    };
+    ask().with_context(|| format!("the service at {address} is not serving"))
 }
 
 /// Succeeds if the node is serving clients, or is a controller waiting for a quorum.
@@ -113,26 +129,31 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
 
 /// Connects to a listener. On PLAINTEXT listeners, also waits for an ApiVersions response.
 fn probe_listener(endpoint: &Endpoint) -> io::Result<()> {
-    let host = endpoint
-        .host
-        .as_deref()
-        .filter(|host| !is_wildcard(host))
-        .unwrap_or("127.0.0.1");
+    let mut stream = connect(endpoint.host.as_deref().unwrap_or_default(), endpoint.port)?;
+    if endpoint.security_protocol != SecurityProtocol::Plaintext {
+        return Ok(());
+    }
+    stream.write_all(&API_VERSIONS)?;
+
+    // Read the whole response, so that closing the socket does not cause a TCP reset.
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    io::copy(
+        &mut stream.take(u32::from_be_bytes(length).into()),
+        &mut io::sink(),
+    )
+    .map(drop)
+}
+
+/// Connects to a port that this container has bound on `host`.
+fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let host = if is_wildcard(host) { "127.0.0.1" } else { host };
     let mut failure = io::Error::from(ErrorKind::AddrNotAvailable);
-    for address in (host, endpoint.port).to_socket_addrs()? {
+    for address in (host, port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT) {
-            Ok(_) if endpoint.security_protocol != SecurityProtocol::Plaintext => return Ok(()),
-            Ok(mut stream) => {
+            Ok(stream) => {
                 stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-                stream.write_all(&API_VERSIONS)?;
-                // Read the whole response, so that closing the socket does not cause a TCP reset.
-                let mut length = [0; 4];
-                stream.read_exact(&mut length)?;
-                return io::copy(
-                    &mut stream.take(u32::from_be_bytes(length).into()),
-                    &mut io::sink(),
-                )
-                .map(drop);
+                return Ok(stream);
             }
             // Keep "connection refused" over later errors, which may only mean that IPv6 is off.
             Err(_) if failure.kind() == ErrorKind::ConnectionRefused => {}

@@ -1,8 +1,12 @@
-//! `ottla container`: the container image's launcher and health check. Both read the properties
-//! file written by `ottla environment`, using the node's own parser and validation.
+//! `ottla container`: the entry point and the health check of the container image.
+//!
+//! `run` chooses a [`role`], and runs a node with properties that are kept in memory. `configure`
+//! and `launch` are its two halves, with a file between them that a user's script may edit.
 
 mod format;
 mod health;
+mod image;
+mod role;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,8 +15,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 
-use anyhow::{Context, anyhow};
-use clap::{Arg, Command, value_parser};
+use anyhow::{Context, anyhow, bail};
+use clap::{Arg, ArgMatches, Command};
 use ottla_control_plane::config::{BrokerConfig, SINGLE_NODE_REPLICA_CONFIGS};
 use ottla_control_plane::loggers::AUTHORIZER;
 use ottla_log::metadata::config::container::{
@@ -22,25 +26,40 @@ use ottla_wire::common::errors::one_line;
 use ottla_wire::common::loggers::checked_filter;
 use ottla_wire::common::properties;
 use ottla_wire::internal::Collect;
+use ottla_wire::internal::process::executable_path;
 
+use self::image::Image;
+use super::memory_file;
 use super::serve::advice;
 
 /// Returns the subcommand definition. Hidden, because only the container image's scripts use it.
 pub fn command() -> Command {
     Command::new("container")
-        .about("Format and run the node of a container, or check its health")
+        .about("Run the node or service of a container, or check its health")
         .hide(true)
+        .arg(
+            Arg::new("root")
+                .long("root")
+                .help("The directory with the image's files")
+                .default_value("/"),
+        )
+        .arg(
+            Arg::new("scripts")
+                .long("scripts")
+                .help("The directory whose configure and launch are run if they were edited")
+                .default_value(image::SCRIPTS),
+        )
         .arg(
             Arg::new("action")
                 .value_name("ACTION")
                 .required(true)
-                .value_parser(["launch", "health"]),
+                .value_parser(["run", "configure", "launch", "health", "only-service"]),
         )
         .arg(
-            Arg::new("file")
-                .value_name("FILE")
-                .required(true)
-                .value_parser(value_parser!(PathBuf)),
+            Arg::new("words")
+                .value_name("WORD")
+                .help("NAME=VALUE for run, a properties file for launch and health")
+                .num_args(1..),
         )
 }
 
@@ -48,25 +67,109 @@ pub fn command() -> Command {
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let matches =
         command().get_matches_from(std::iter::once(OsString::from("ottla container")).chain(words));
-    let file = matches
-        .get_one::<PathBuf>("file")
-        .cloned()
-        .unwrap_or_default();
-    let is_launch = matches
-        .get_one::<String>("action")
-        .is_some_and(|action| action == "launch");
-    let result = if is_launch {
-        launch(&file)
-    } else {
-        read(&health::properties_file(&file)).and_then(health::check)
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            print_notice(&one_line(&error));
-            ExitCode::FAILURE
-        }
+
+    run_action(&matches).unwrap_or_else(|error| {
+        print_notice(&one_line(&error));
+        ExitCode::FAILURE
+    })
+}
+
+fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    let text = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
+    let words: Vec<&str> = matches
+        .get_many::<String>("words")
+        .into_iter()
+        .flatten()
+        .map(String::as_str)
+        .collect();
+    let image = Image(Path::new(text("root")));
+    let file = words
+        .first()
+        .map_or_else(|| image.properties_file(), PathBuf::from);
+
+    match text("action") {
+        "run" => run(&image, text("scripts"), &words)?,
+        "configure" => image.write_properties(&image.generate_properties(ottla()?)?)?,
+        "launch" => launch(&file, &image.addresses_files(&file))?,
+        "health" if words.is_empty() => check_container(&image)?,
+        "health" => check_node(&image, &file)?,
+        _ => return Ok(ExitCode::from(u8::from(!role::is_only_service(&words)))),
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns a command that runs this program.
+fn ottla() -> anyhow::Result<process::Command> {
+    let program = executable_path().context("cannot find the current executable")?;
+    let mut command = process::Command::new(program);
+    command.arg0("ottla");
+    Ok(command)
+}
+
+/// Replaces this process with the node or service that the environment describes.
+fn run(image: &Image<'_>, scripts: &str, assignments: &[&str]) -> anyhow::Result<()> {
+    let mut next = ottla()?;
+    if !assignments.is_empty() {
+        // Config providers read this process's environment, so it starts again with a new one.
+        next.args(["container", "run", "--scripts", scripts, "--root"])
+            .arg(image.0);
+        for assignment in assignments {
+            match assignment.split_once('=') {
+                Some((name, value)) if !name.is_empty() => _ = next.env(name, value),
+                // Like the shell's `export` in Apache's image, accept a name without a value.
+                None if assignment.chars().all(|c| c.is_alphanumeric() || c == '_') => {}
+                _ => bail!("'{assignment}' is not a variable; write NAME=VALUE"),
+            }
+        }
+    } else if let Some(service) = role::sole_service(image.has_mounted_properties()) {
+        next.args(service.command.split(' '))
+            .arg("--from-environment");
+    } else if image.has_edited_scripts(scripts) {
+        next = process::Command::new("bash");
+        next.args(["-c", r#""$0"/configure && exec "$0"/launch"#])
+            .arg(image.path(scripts));
+    } else {
+        return run_node(image);
+    }
+    Err(next.exec()).context("cannot start the container's program")
+}
+
+fn run_node(image: &Image<'_>) -> anyhow::Result<()> {
+    let text = image.generate_properties(ottla()?)?;
+    let copy = image.properties_file();
+
+    // The copy is only for users to read. But a file that cannot be replaced was mounted by a user
+    // who expects it to apply.
+    if let Err(error) = image.write_properties(&text)
+        && copy.exists()
+    {
+        return Err(error);
+    }
+
+    let (_file, path) = memory_file::create(&text).context("cannot keep the properties")?;
+    launch(&path, &image.addresses_files(&copy))
+}
+
+/// Succeeds if the container's services serve, and its node if it has one.
+fn check_container(image: &Image<'_>) -> anyhow::Result<()> {
+    if let Some(service) = role::sole_service(image.has_mounted_properties()) {
+        return service
+            .sole_address()
+            .map_or(Ok(()), |address| health::check_service(&address));
+    }
+
+    for address in role::colocated_addresses() {
+        health::check_service(&address)?;
+    }
+    check_node(image, &image.properties_file())
+}
+
+fn check_node(image: &Image<'_>, file: &Path) -> anyhow::Result<()> {
+    let addresses = image
+        .addresses_files(file)
+        .into_iter()
+        .find(|path| path.exists());
+    health::check(read(addresses.as_deref().unwrap_or(file))?)
 }
 
 fn print_notice(text: &str) {
@@ -82,7 +185,7 @@ fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 
 /// Formats new directories, and replaces this process with the node. The node keeps the whole
 /// environment, because its properties may refer to any variable.
-fn launch(file: &Path) -> anyhow::Result<()> {
+fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect_map();
@@ -96,16 +199,15 @@ fn launch(file: &Path) -> anyhow::Result<()> {
                 None => error.into(),
             },
         )?;
-    let program = ottla_wire::internal::process::executable_path()
-        .context("cannot find the current executable")?;
+    let mut node = ottla()?;
     let others = format::find_multi_node_setting(&config, variables)?;
-    format::format_if_new(&program, file, &config, variables, others.as_deref())?;
-    if let Err(error) = health::write_addresses_file(file, &config) {
+    let program = Path::new(node.get_program());
+    format::format_if_new(program, file, &config, variables, others.as_deref())?;
+    if let Err(error) = health::write_addresses_file(addresses_files, &config) {
         print_notice(&format!("the health check may not find this node: {error}"));
     }
-    let mut node = process::Command::new(program);
-    node.arg0("ottla")
-        .args(["serve", "--config"])
+
+    node.args(["serve", "--config"])
         .arg(file)
         .env(IN_CONTAINER_ENV, "1")
         .env("KAFKA_LOG", filter);
