@@ -12,7 +12,7 @@ SHORT = frozenset(re.findall(r"\S+", """
     sql-python-on-ottla sql-answers-few
     security-client-confluent security-kerberos-kcat msk-signatures-as-aws
     named-directories-all-listed named-directory-of-run
-    manual-every-section-has-a-test manual-roll manual-replace-disk manual-majority-gone kubernetes-schemas
+    manual-every-section-has-a-test manual-roll manual-replace-disk manual-majority-gone
     three-machines-page-is-short
     client-guide-java-secure client-guide-python client-guide-python-secure client-guide-javascript-secure
     registry-clients-example registry-faults-once

@@ -1,4 +1,4 @@
-"""Tests the steps clippy and doc of .ci/run with cargo, on a workspace of empty crates."""
+"""Tests steps of .ci/run: clippy and doc on a workspace of empty crates, and those for Kubernetes."""
 
 import re
 
@@ -32,3 +32,29 @@ class Gate(Scratch):
         self.assertRegex(done.stdout, r"\nclippy +FAILED .*\ndoc +FAILED ")
         for lint in ("clippy::len-zero", "rustdoc::broken-intra-doc-links"):
             self.assertIn(lint, done.stdout)
+
+
+class Kubernetes(Scratch):
+    """The scripts and tools are stand-ins, which print their call and then obey the variable ACT."""
+
+    def setUp(self):
+        super().setUp()
+        self.write(".ci/run", (ROOT / ".ci/run").read_text(), 0o755)
+        scripts = [f"tests/kubernetes/{name}" for name in ("render", "run", "with-cluster")]
+        tools = [f"tools/{name}" for name in ("ottla", "helm", "ip", "iptables", "jq", "openssl")]
+        for name in scripts + tools:
+            self.write(name, '#!/bin/sh\necho "$0 $*"\neval "$ACT"\n', 0o755)
+        self.env.update(PATH=f"{self.repo}/tools:{self.env['PATH']}", ACT="")
+
+    def test_a_chart_that_does_not_render_fails_the_step(self):
+        self.assertIn("tests/kubernetes/render", self.sh(".ci/run", "chart").stdout)
+        self.assertEqual(self.attempt(".ci/run", "chart", ACT="exit 1").returncode, 1)
+
+    def test_the_cases_are_skipped_only_if_the_machine_cannot_run_a_cluster(self):
+        step = (".ci/run", "--bin", "tools", "kubernetes")
+        self.assertIn(f"tests/kubernetes/run --bin {self.repo}/tools\n", self.sh(*step).stdout)
+        self.assertEqual(self.attempt(*step, ACT='[ "$1" != --bin ]').returncode, 1)
+
+        said = self.sh(*step, ACT='[ "$1" != --check ]').stdout
+        self.assertIn("SKIPPED kubernetes", said)
+        self.assertNotIn("tests/kubernetes/run", said)

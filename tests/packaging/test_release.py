@@ -107,6 +107,10 @@ class Release(Scratch):
         self.assertIn(f"earlier: {self.repo}/tools/ottla\n", self.said)
         self.release(2, "--earlier", "tools")
 
+    def test_kubernetes_gets_the_image_of_the_release(self):
+        self.release(0, "kubernetes", ACT='echo "$3 has $IMAGE_FILES"')
+        self.assertIn(f"kubernetes has {self.repo}/target/dist/packages/image-ottla-1.2.3.tar.gz\n", self.said)
+
     def test_a_skip_is_not_a_pass(self):
         states = self.release(3, ACT='[ "$1" != macos ] || echo SKIPPED macos: no network')
         self.assertEqual(states["macos"], "partial")
