@@ -1,5 +1,6 @@
 # On a tag such as v0.2.0, runs packaging/release for each system and publishes what it has tested.
-# Started by hand, it publishes nothing. docs/internals/releasing.md says what runs where, and why.
+# Started by hand, it publishes only to a registry inside the job.
+# docs/internals/releasing.md says what runs where, and why.
 name: release
 on:
   push:
@@ -16,7 +17,7 @@ jobs:
   manifest:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - name: Check that Cargo.toml names this tag, and this repository for cargo binstall
         if: github.event_name == 'push'
         run: |
@@ -36,7 +37,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
+      - uses: dtolnay/rust-toolchain@1.95.0
       - run: .ci/advisories --strict
       - run: packaging/release licences
 
@@ -52,14 +54,14 @@ jobs:
     container: quay.io/pypa/manylinux_2_28_${{ matrix.machine }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@stable
+      - uses: actions/checkout@v5
+      - uses: dtolnay/rust-toolchain@1.95.0
       - run: |
           git config --global --add safe.directory "$PWD"
           PATH=/opt/python/cp312-cp312/bin:$PATH packaging/release build
           # An artifact does not keep the modes of its files.
           tar -cf target/built.tar target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: built-${{ matrix.machine }}
           path: target/built.tar
@@ -76,26 +78,28 @@ jobs:
           - { machine: aarch64, runner: ubuntu-24.04-arm, more: '' }
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1-bookworm
-      options: --privileged --init --volume /tmp --shm-size 2g
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --volume /tmp --volume /usr/local/lib/android:/unused --shm-size 2g
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v4
+      - name: Free disk space, because a runner may have only 14 GB
+        run: find /unused -mindepth 1 -delete
+      - uses: actions/checkout@v5
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q
           apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: built-${{ matrix.machine }}
           path: target
@@ -112,7 +116,8 @@ jobs:
           tar -C target/earlier --strip-components=1 -xzf target/earlier/*.tar.gz
           echo 'EARLIER=target/earlier/bin/ottla' >> "$GITHUB_ENV"
       # A container has no PowerShell, not every kernel can make a file system fail, and counts of
-      # instructions are compared only under the compiler that recorded them.
+      # instructions are compared only under the compiler that recorded them. The step kubernetes is
+      # left out, because it needs cgroup v1.
       - run: >-
           packaging/release ${EARLIER:+--earlier "$EARLIER"}
           --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"
@@ -120,7 +125,7 @@ jobs:
           interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
       - name: Check that the packages run with glibc 2.28
         run: grep -E 'manylinux_2_(1[0-9]|2[0-8])_' target/dist/packages/SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ matrix.machine }}-linux
           path: target/dist/packages
@@ -130,21 +135,21 @@ jobs:
     needs: build-linux
     runs-on: ubuntu-24.04
     container:
-      image: rust:1-bookworm
+      image: rust:1.95.0-bookworm
       options: --privileged --init
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
+      - uses: actions/checkout@v5
         with:
           repository: apache/kafka
           ref: 4.3.0
           sparse-checkout: tests
           path: target/kafka
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: built-x86_64
           path: target
@@ -160,9 +165,9 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@stable
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v5
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: actions/setup-python@v6
         with:
           python-version: '3.11'
       - run: packaging/release install released
@@ -173,28 +178,31 @@ jobs:
           printf '#!/bin/sh\nexec "%s" "$@"\n' '/Applications/Google Chrome.app/Contents/MacOS/Google Chrome' > "$RUNNER_TEMP/bin/google-chrome"
           chmod +x "$RUNNER_TEMP/bin/google-chrome"
           printf '%s\n' "$RUNNER_TEMP/bin" "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
       - run: packaging/release browser interop-clients
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-aarch64-macos
           path: target/dist/packages
 
   publish:
-    if: github.event_name == 'push'
     needs: [gate, source, linux, system, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
       packages: write
+    services:
+      trial-registry:
+        image: registry:3
+        ports: ['5000:5000']
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
         with:
           pattern: packages-*
           path: target/tested
@@ -204,17 +212,5 @@ jobs:
           cp target/tested/*/*ottla* target/packages/
           sort -k 2 target/tested/*/SHA256SUMS > target/packages/SHA256SUMS
           cd target/packages && sha256sum --check --strict SHA256SUMS
-      - name: Publish the image
-        run: |
-          image=ghcr.io/${GITHUB_REPOSITORY,,} version=${GITHUB_REF_NAME#v}
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
-          for machine in amd64 arm64; do
-              packaging/image/import "target/packages/image-ottla-$version-$machine.tar.gz" "$image:$version-$machine" \
-                  --platform "linux/$machine" --change "LABEL org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-              docker push "$image:$version-$machine"
-          done
-          docker buildx imagetools create --tag "$image:$version" --tag "$image:latest" "$image:$version-"{amd64,arm64}
-      - name: Publish the packages
-        run: |
-          gh release create "$GITHUB_REF_NAME" target/packages/* --verify-tag --title "ottla ${GITHUB_REF_NAME#v}" \
-              --notes "[The changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md) says what is new, and what to do when you upgrade."
+      - name: Publish the image, the chart and the packages
+        run: packaging/publish target/packages ${{ github.event_name != 'push' && 'localhost:5000' || '' }}

@@ -16,14 +16,16 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1-bookworm
-      options: --privileged --init --shm-size 2g
+      options: --privileged --init --volume /usr/local/lib/android:/unused --shm-size 2g
     timeout-minutes: 350
     steps:
-      - uses: actions/checkout@v4
+      - name: Free disk space, because a runner may have only 14 GB
+        run: find /unused -mindepth 1 -delete
+      - uses: actions/checkout@v5
         with:
           # The upgrade tests build an earlier release from the history.
           fetch-depth: 0
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           repository: apache/kafka
           ref: 4.3.0
@@ -33,18 +35,18 @@ jobs:
           git config --global --add safe.directory "$PWD"
           apt-get update -q
           apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # What has waited longest, and the inputs of the fuzzer. A key is never overwritten, so each run has its own.
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v5
         with:
           key: soak-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: soak-
@@ -54,7 +56,7 @@ jobs:
             .ci/fuzz/artifacts
       - run: .ci/soak --minutes 320 --release --kafka target/kafka
       - if: always()
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v5
         with:
           key: soak-${{ github.run_id }}-${{ github.run_attempt }}
           path: |
@@ -62,7 +64,7 @@ jobs:
             .ci/fuzz/corpus
             .ci/fuzz/artifacts
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: soak-failures
           include-hidden-files: true
