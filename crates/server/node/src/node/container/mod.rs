@@ -1,6 +1,6 @@
 //! `ottla container`: the entry point and the health check of the container image.
 //!
-//! `run` chooses a [`role`], and runs a node with properties that are kept in memory. `configure`
+//! `run` chooses the role, and runs a node with properties that are kept in memory. `configure`
 //! and `launch` are its two halves, with a file between them that a user's script may edit.
 
 mod format;
