@@ -13,13 +13,15 @@ use ottla_wire::internal::address::{BracketMode, split_host_port};
 use super::keys::Keys;
 
 /// A listener's TLS config keys, without the `ssl.` prefix.
-const TLS_KEYS: [&str; 19] = [
+const TLS_KEYS: [&str; 21] = [
+    "certificate.location",
     "cipher.suites",
     "client.auth",
     "client.authentication",
     "crl.location",
     "enabled.protocols",
     "endpoint.identification.algorithm",
+    "key.location",
     "key.password",
     "keymanager.algorithm",
     "keystore.certificate.chain",

@@ -168,7 +168,7 @@ impl RestConfig<'_> {
         let known: Vec<&str> = ottla_client::internal::properties(ClientKind::Admin)
             .iter()
             .map(|key| key.0)
-            .chain([CLIENT_AUTH])
+            .chain([CLIENT_AUTH, "ssl.key.location", "ssl.certificate.location"])
             .collect();
         for key in self.0.keys() {
             let own = [TLS_PREFIX, ADMIN_TLS_PREFIX]

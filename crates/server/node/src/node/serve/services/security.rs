@@ -29,11 +29,13 @@ const CONSOLE: &str = "ui";
 const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const PASSWORD_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-512", "SCRAM-SHA-256"];
 const REGISTRY_USER: &str = "ksql.schema.registry.basic.auth.user.info";
-/// The inherited TLS settings. Those that begin with [`KEY_PREFIX`] are the node's own certificate.
-const TLS_KEYS: [&str; 13] = [
+/// The inherited TLS settings.
+const TLS_KEYS: [&str; 15] = [
+    "ssl.certificate.location",
     "ssl.cipher.suites",
     "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
+    "ssl.key.location",
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
     "ssl.keystore.key",
@@ -45,7 +47,13 @@ const TLS_KEYS: [&str; 13] = [
     "ssl.truststore.password",
     "ssl.truststore.type",
 ];
-const KEY_PREFIX: &str = "ssl.key";
+/// A key and its certificate in two files, as in a secret of Kubernetes.
+const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.certificate.location"];
+
+/// Returns whether a TLS setting is about the node's own certificate.
+fn is_own_certificate(key: &str) -> bool {
+    key.starts_with("ssl.key") || KEY_FILES.contains(&key)
+}
 
 fn pick(settings: &Settings, keys: &[&str]) -> Properties {
     keys.iter()
@@ -194,7 +202,10 @@ impl Host<'_> {
         let mut candidates = of_users.into_iter().chain(self.listeners());
         if let Some(listener) = candidates.find(|it| it.security_protocol.uses_tls()) {
             (tls, trust) = (self.tls(listener, false)?, self.tls(listener, true)?);
-            trust.retain(|key, _| !key.starts_with(KEY_PREFIX));
+            trust.retain(|key, _| !is_own_certificate(key));
+            if sets(&["ssl.keystore."]) {
+                tls.retain(|key, _| !KEY_FILES.contains(&key.as_str()));
+            }
             context.broker_host = Some(first_host(self.address(listener)).to_owned());
         }
 
@@ -287,7 +298,7 @@ impl Host<'_> {
             client = self.tls(listener, true)?;
         }
         if !self.asks_for_certificates(listener) {
-            client.retain(|key, _| !key.starts_with(KEY_PREFIX));
+            client.retain(|key, _| !is_own_certificate(key));
         }
 
         client.insert("security.protocol".to_owned(), protocol.name().to_owned());
@@ -296,7 +307,13 @@ impl Host<'_> {
 
     /// Returns a listener's TLS settings, for a port or for a client.
     fn tls(&self, listener: &Endpoint, is_for_client: bool) -> anyhow::Result<Properties> {
-        let mut tls = pick(&self.settings(listener), &TLS_KEYS);
+        let settings = self.settings(listener);
+        let mut tls = pick(&settings, &TLS_KEYS);
+        if let Some(file) = settings.text("ssl.ca.location")
+            && Path::new(file).is_file()
+        {
+            tls.insert("ssl.truststore.location".to_owned(), file.to_owned());
+        }
 
         // A generated certificate needs its own CA, which an overridden truststore may lack.
         if let Some(file) = self.generated_authority(listener) {
