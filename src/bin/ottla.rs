@@ -12,11 +12,12 @@ use std::process::ExitCode;
 use ottla::broker::container;
 use ottla::connect::plugins;
 use ottla::tools::OwnCommand;
-use ottla::tools::internal::{dispatch, read_topics_file};
+use ottla::tools::internal::{dispatch, read_topics_file, wait_until_can_stop};
 use ottla_connect_start::{internal_topics, mirror_maker};
 use ottla_log::internal::StartCheck;
 use ottla_node::internal::{
     ColocatedService, check_start, child, serve_command, serve_main, service_command,
+    set_stop_check,
 };
 
 // See `ottla::executable!` for why this is not the system's allocator.
@@ -24,6 +25,8 @@ use ottla_node::internal::{
 static ALLOCATOR: ottla::Allocator = ottla::Allocator;
 
 fn main() -> ExitCode {
+    set_stop_check(wait_until_can_stop);
+
     let args = std::env::args_os().collect();
     dispatch(args, &SERVERS, Some(check_node_start), env!("OTTLA_COMMIT"))
 }

@@ -59,6 +59,7 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
         get(&metrics, "GET /health").0.contains("200")
             && get(&metrics, "GET /ready").0.contains("503")
     );
+    assert_eq!(get(&metrics, "GET /can-stop").1, "ok\n");
     let page = page_with_quorum(&metrics);
     assert!(
         page.contains("kafka_server_raftmetrics_current_leader -1.0")
@@ -82,6 +83,26 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     while !get(&metrics, "GET /ready").0.contains("200") {
         assert!(Instant::now() < end, "{:?}", get(&metrics, "GET /ready"));
         std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn can_stop_gives_up_when_all_running_nodes_ask() {
+    let mut cluster = Cluster::new_unformatted();
+    let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster.take(3).kill();
+
+    // Either node alone would wait for node 3.
+    let answers = std::thread::scope(|scope| {
+        [&endpoints[0], &endpoints[1]]
+            .map(|endpoint| scope.spawn(move || get(endpoint, "GET /can-stop")))
+            .map(|thread| thread.join().expect("answered"))
+    });
+    for (status, body) in answers {
+        assert!(status.contains("503"), "{status}");
+        assert_eq!(body, "no other broker stays up\n");
     }
 }
 

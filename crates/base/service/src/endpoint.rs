@@ -1,6 +1,6 @@
 //! The monitoring endpoints on every port: `/metrics`, and the probes `/health` (the process
 //! works), `/serving` (it serves clients) and `/ready` (a rolling restart may proceed). A probe
-//! returns one line with status 200 or 503.
+//! returns one line with status 200 or 503. A node's metrics port also has `/can-stop`.
 //!
 //! Invariant: probes need neither TLS nor authentication, because a kubelet has no credentials. A
 //! TLS port therefore also accepts plain HTTP, but only for the probes.
@@ -17,6 +17,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use crate::exposition::Format;
 
 pub(crate) const METRICS: &str = "/metrics";
+/// A probe of a node's metrics port that waits until the node can be stopped.
+pub(crate) const CAN_STOP: &str = "/can-stop";
 
 /// A boxed future.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -34,6 +36,12 @@ pub trait MonitoredServer: Send + Sync {
 
     /// Returns why a rolling restart must wait, if so. Called only while the server is serving.
     fn unready(&self) -> Option<String>;
+
+    /// Waits until the server can be stopped, or returns why it has stopped waiting. `None` if the
+    /// server has no such check.
+    fn wait_until_can_stop(&self) -> Option<Pending<'_, Option<&'static str>>> {
+        None
+    }
 
     /// Logs a non-fatal endpoint failure.
     fn report(&self, failure: Failure);
@@ -113,7 +121,7 @@ fn negotiate_format<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
     }
 }
 
-fn probe_response(objection: Option<&str>) -> Response<Bytes> {
+pub(crate) fn probe_response(objection: Option<&str>) -> Response<Bytes> {
     match objection {
         None => text_response(StatusCode::OK, "ok"),
         Some(text) => text_response(StatusCode::SERVICE_UNAVAILABLE, text),

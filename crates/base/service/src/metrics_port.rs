@@ -1,7 +1,7 @@
 //! A node's metrics port, which serves only [`crate::endpoint`].
 //!
 //! Invariant: scrapes never slow down the server's clients, so the port allows only a few
-//! connections, each with one short request.
+//! connections, each with one request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use ottla_security::tls::ServerTls;
 use tokio::net::TcpListener;
 
 use crate::browsers::AllowedHosts;
-use crate::endpoint::{Failure, MonitoredServer, Pending, text_response};
+use crate::endpoint::{CAN_STOP, Failure, MonitoredServer, Pending, probe_response, text_response};
 use crate::exposition::Format;
 use crate::http_server::{self, Api, Limits, Listener, Options};
 use crate::logins::{Logins, Users};
@@ -85,13 +85,24 @@ pub fn serve(
 }
 
 impl Api for MetricsApi {
-    /// All other paths only return the list of endpoints.
+    /// All other paths are `/can-stop`, or only return the list of endpoints.
     fn rules(&self, _: &Method, path: &str) -> Option<Rules> {
         (path != crate::endpoint::METRICS && !crate::endpoint::is_probe(path))
             .then_some(READS.open())
     }
 
+    fn is_probe(&self, path: &str) -> bool {
+        path == CAN_STOP || crate::endpoint::is_probe(path)
+    }
+
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
+        if request.method() == Method::GET
+            && request.uri().path() == CAN_STOP
+            && let Some(waiting) = self.0.wait_until_can_stop()
+        {
+            return Box::pin(async move { probe_response(waiting.await) });
+        }
+
         Box::pin(std::future::ready(match request.uri().path() {
             _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
                 text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET")

@@ -466,6 +466,13 @@ impl ClientConfig {
         &self.credentials
     }
 
+    /// Replaces the credentials with loaded ones, such as a node's.
+    #[doc(hidden)]
+    pub fn with_credentials(mut self, credentials: Credentials) -> ClientConfig {
+        self.credentials = credentials;
+        self
+    }
+
     /// Returns one-line warnings for stderr. All unknown keys share one warning.
     pub fn warnings(&self) -> &[String] {
         &self.warnings

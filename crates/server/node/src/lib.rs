@@ -10,6 +10,7 @@
 mod alter_configs;
 mod backup;
 mod balancing;
+mod can_stop;
 mod controller_registration;
 mod death_watch;
 mod delegation_tokens;
@@ -35,6 +36,7 @@ pub mod internal {
 
     pub use ottla_service::colocated::{ColocatedService, child};
 
+    pub use crate::can_stop::set_stop_check;
     use crate::node::serve;
     use crate::node::serve::ReadTopics;
     pub use crate::node::serve::check::check_start;

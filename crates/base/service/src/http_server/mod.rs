@@ -69,6 +69,11 @@ pub trait Api: MonitoredServer {
     /// Handles a request, whose extensions contain its [`crate::caller::Caller`].
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>>;
 
+    /// Returns whether an open route needs no TLS either, because a kubelet calls it.
+    fn is_probe(&self, path: &str) -> bool {
+        crate::endpoint::is_probe(path)
+    }
+
     /// Returns an error in the API's format.
     fn refusal(&self, status: StatusCode, message: &str) -> Response<Bytes>;
 

@@ -218,7 +218,7 @@ impl Server {
     ) -> Result<(Caller, Lease), Refusal> {
         let path = request.uri().path();
         // Exempt probes from authentication and limits, so a kubelet always gets a response.
-        if endpoint::is_probe(path)
+        if self.api.is_probe(path)
             && rules.is_open
             && !request.headers().contains_key(header::ORIGIN)
         {

@@ -12,6 +12,8 @@ const TAG: u32 = 10_004;
 pub const MIN_ISR_IGNORED: &str = "minIsrOverridden";
 pub const CONFIG_OVERRIDDEN: &str = "configOverridden";
 pub const USERS_NOT_BACKED_UP: &str = "usersNotBackedUp";
+/// The broker has a request for `/can-stop`. The message is its id.
+pub const ABOUT_TO_STOP: &str = "aboutToStop";
 
 /// The kind, the message and the advice.
 pub type Notice = [String; 3];

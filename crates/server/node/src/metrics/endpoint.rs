@@ -21,6 +21,7 @@ use tracing::{debug, warn};
 
 use super::readiness;
 use super::scrape::{self, ScrapeTarget};
+use crate::can_stop;
 
 /// The parts of a node that the endpoint reports on. Each is set once it has started.
 pub(crate) struct MetricsSources {
@@ -161,6 +162,10 @@ impl endpoint::MonitoredServer for MetricsSources {
 
     fn unready(&self) -> Option<String> {
         readiness::unready_reason(self.node.get()?)
+    }
+
+    fn wait_until_can_stop(&self) -> Option<Pending<'_, Option<&'static str>>> {
+        can_stop::wait(self.node.get(), self.broker.get().is_some(), &self.requests)
     }
 
     fn report(&self, failure: Failure) {

@@ -3,11 +3,13 @@
 //!
 //! `gather`, `hanging` and `uploads` collect a snapshot (`facts`). `checks`, `bucket`, `balance`,
 //! `redundancy` and `can_stop` turn it into a [`report`] without any I/O, and `screen` prints it.
+//! `before_stop` is the same check for a node's `/can-stop`.
 //!
 //! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
 
 pub(crate) mod advice;
 mod balance;
+pub(crate) mod before_stop;
 mod bucket;
 mod can_stop;
 mod checks;
@@ -182,14 +184,15 @@ async fn poll_report(
             session.warn(format_args!("waiting: {obstacle}"));
             told = kind;
         }
-        // A large cluster responds more slowly, so poll it less often.
-        sleep(
-            look.elapsed()
-                .clamp(Duration::from_millis(500), Duration::from_secs(5))
-                .min(left),
-        )
-        .await;
+        sleep(poll_interval(look).min(left)).await;
     }
+}
+
+/// Returns the pause after a snapshot that began at `look`. A large cluster responds more slowly,
+/// so it is polled less often.
+fn poll_interval(look: Instant) -> Duration {
+    look.elapsed()
+        .clamp(Duration::from_millis(500), Duration::from_secs(5))
 }
 
 /// Checks the cluster once, and returns what `--output json` prints.

@@ -111,6 +111,13 @@ impl Report {
             .any(|finding| finding.is_lasting)
     }
 
+    /// Removes the problems that waiting cannot fix.
+    pub(super) fn remove_lasting_problems(&mut self) {
+        for check in &mut self.checks {
+            check.findings.retain(|finding| !finding.is_lasting);
+        }
+    }
+
     pub(super) fn to_json(&self) -> Value {
         let checks: Vec<Value> = self.checks.iter().map(Check::to_json).collect();
         let mut report =

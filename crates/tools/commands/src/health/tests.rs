@@ -4,12 +4,14 @@ use ottla_log::internal::damage::report::DamageReport;
 use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::notices::ABOUT_TO_STOP;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsTopic,
 };
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
+use super::before_stop::{Decision, decide};
 use super::facts::{
     AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload,
 };
@@ -620,6 +622,39 @@ fn only_permanent_problems_end_the_wait() {
         [2, 3].map(|node| can_stop::evaluate(&two_voters, node).is_final()),
         [true, false]
     );
+}
+
+#[test]
+fn a_node_that_will_be_stopped_waits_only_while_that_helps() {
+    let outcome = |node: i32, down: &[i32], stopping: &[i32]| {
+        let mut facts = healthy_snapshot();
+        facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES), (&[1], &[1])])];
+        for id in down {
+            facts.brokers.insert(*id, Broker::Fenced);
+        }
+        for id in stopping {
+            let notice = [ABOUT_TO_STOP.to_owned(), id.to_string(), String::new()];
+            facts.notices.insert(notice);
+        }
+        match decide(facts, node) {
+            Decision::Stop => "stop",
+            Decision::GiveUp(_) => "give up",
+            Decision::Wait(..) => "wait",
+        }
+    };
+    assert_eq!(outcome(2, &[], &[2]), "stop");
+    assert_eq!(outcome(2, &[3], &[2]), "wait");
+
+    // Node 1 has a partition's only replica, and waits for the other partition all the same.
+    assert_eq!(outcome(1, &[], &[1]), "give up");
+    assert_eq!(outcome(1, &[3], &[1]), "wait");
+
+    // Two nodes take turns, unless no other stays.
+    assert_eq!(outcome(3, &[], &[2, 3]), "stop");
+    assert_eq!(outcome(2, &[], &[2, 3]), "wait");
+    assert_eq!(outcome(2, &[1], &[2, 3]), "give up");
+    assert_eq!(outcome(2, &[], ALL_NODES), "give up");
+    assert_eq!(outcome(2, &[1, 3], &[2]), "give up");
 }
 
 #[test]
