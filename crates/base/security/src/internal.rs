@@ -12,7 +12,9 @@ pub use crate::certificates::directory::{hash as content_hash, lock as lock_fold
 pub use crate::certificates::files::{
     escape as escape_property, node_security_properties, service_lines, service_url_property,
 };
-pub use crate::certificates::state::{random_hex, validate_host_name};
+pub use crate::certificates::state::{
+    authority_from, new_root_certificate, random_hex, validate_host_name,
+};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;
 pub use crate::command::{

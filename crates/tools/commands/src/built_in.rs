@@ -12,8 +12,8 @@ use ottla_cli::session::Session;
 use crate::check::{self, CheckStart};
 use crate::tool::USAGE_EXIT;
 use crate::{
-    OwnCommand, browse, certificates, completion, copy, environment, generate, health, links,
-    overview, profile, quickstart, restore, schemas, users,
+    OwnCommand, browse, certificates, completion, copy, environment, generate, health, kubernetes,
+    links, overview, profile, quickstart, restore, schemas, users,
 };
 
 /// Runs a command with the arguments after its name.
@@ -45,6 +45,7 @@ pub(crate) const BUILT_IN: &[BuiltIn] = &[
         Run::WithCommands(generate::install::run),
     ),
     (health::command, Run::Plain(health::run)),
+    (kubernetes::command, Run::Plain(kubernetes::run)),
     (links::command, Run::Plain(links::run)),
     (profile::command, Run::Plain(profile::run)),
     (quickstart::command, Run::Plain(quickstart::run)),

@@ -33,6 +33,7 @@ mod copy;
 mod environment;
 mod generate;
 mod health;
+mod kubernetes;
 mod links;
 mod overview;
 mod profile;
@@ -193,6 +194,7 @@ pub mod internal {
 
     pub use crate::decisions::*;
     pub use crate::dispatch::dispatch;
+    pub use crate::health::before_stop::wait_until_can_stop;
     pub use ottla_admin_tools::data_loss::data_loss_warning;
     pub use ottla_admin_tools::moves::balancer_status::balancer_status;
     pub use ottla_admin_tools::repartitioning::{PartitionIncrease, repartition_warnings};

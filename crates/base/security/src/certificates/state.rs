@@ -41,11 +41,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new() -> Result<State, CertificatesError> {
         Ok(State {
-            // The random suffix distinguishes the CAs of different directories in error messages.
-            authority: Authority::new(
-                &format!("CN=ottla CA {}", &random_hex()?[..8]),
-                Validity::days(CA_VALIDITY_DAYS),
-            )?,
+            authority: authority_from(new_root_certificate()?),
             hosts: ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into(),
             advertised_host: None,
             node_password: Secret::new(random_hex()?),
@@ -152,6 +148,18 @@ impl State {
             .or_insert(Secret::new(random_hex()?));
         Ok(())
     }
+}
+
+/// Returns the certificate and the key of a new cluster's CA.
+pub fn new_root_certificate() -> Result<Issued, CertificatesError> {
+    // The random suffix distinguishes the CAs of different clusters in error messages.
+    let subject = format!("CN=ottla CA {}", &random_hex()?[..8]);
+    Ok(Authority::new(&subject, Validity::days(CA_VALIDITY_DAYS))?.0)
+}
+
+/// Returns the CA that has this certificate and key.
+pub fn authority_from(root: Issued) -> Authority {
+    Authority(root)
 }
 
 /// Validates and normalizes a DNS name (optionally a `*.` wildcard) or an IP address.
