@@ -79,6 +79,10 @@ mod streams_guide {}
 #[doc = include_str!("../docs/rust/streams-topics.md")]
 mod streams_topics_guide {}
 
+#[cfg(doctest)]
+#[doc = include_str!("../docs/start/testing.md")]
+mod testing_guide {}
+
 pub mod connect;
 pub mod registry;
 

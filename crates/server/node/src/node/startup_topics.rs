@@ -85,6 +85,19 @@ impl StartupTopics {
         Ok(StartupTopics { batches })
     }
 
+    /// Takes the name and the number of partitions of each topic, for a cluster of one broker.
+    pub(super) fn with_one_replica(topics: &[(&str, i32)]) -> StartupTopics {
+        let batch = topics.iter().map(|&(name, num_partitions)| CreatableTopic {
+            name: name.to_owned(),
+            num_partitions,
+            replication_factor: 1,
+            ..Default::default()
+        });
+        StartupTopics {
+            batches: vec![batch.collect()],
+        }
+    }
+
     fn all_exist(&self, node: &Node) -> bool {
         let image = node.image();
         self.batches

@@ -1,28 +1,36 @@
 //! An in-process broker for tests.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::convert::Infallible;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
+use std::{fmt, io};
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::internal::Collect;
+use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tracing::error;
 
 use super::server::Server;
+use super::startup_topics::StartupTopics;
+
+/// The `host:port` for clients, and that of each listener by its name.
+type Addresses = (String, BTreeMap<String, String>);
 
 /// A broker for a test: a cluster of one node on a free port of 127.0.0.1, with its data in a
 /// temporary directory. Dropping it stops the broker and removes that directory.
 ///
-/// The broker has its own runtime, so the test may use any runtime or none. Starting and dropping
-/// it block the calling thread.
-#[derive(Debug)]
+/// The broker has its own runtime, so the test may use any runtime or none. Starting, restarting
+/// and dropping it block the calling thread.
 pub struct TemporaryBroker {
     address: String,
+    /// The settings of the next start. `listeners` has the ports that the first start picked.
+    properties: BTreeMap<String, String>,
     /// Dropping the sender stops the broker, which ends the thread.
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    _directory: TempDir,
 }
 
 impl TemporaryBroker {
@@ -35,6 +43,15 @@ impl TemporaryBroker {
     /// Starts a broker with additional `server.properties` settings. They may override `listeners`,
     /// and may set `log.dirs` or `log.dir` to a directory that is kept on drop.
     pub fn start_with(properties: &[(&str, &str)]) -> io::Result<TemporaryBroker> {
+        TemporaryBroker::start_with_topics(properties, &[])
+    }
+
+    /// Starts a broker as [`start_with`](Self::start_with) does, and returns when these topics
+    /// exist. Each is a name and a number of partitions.
+    pub fn start_with_topics(
+        properties: &[(&str, &str)],
+        topics: &[(&str, i32)],
+    ) -> io::Result<TemporaryBroker> {
         let directory = tempfile::Builder::new().prefix("ottla-").tempdir()?;
         let path = directory.path().display().to_string();
         // Use `log.dir` for the default, so that the caller can override it with `log.dir` or
@@ -49,7 +66,31 @@ impl TemporaryBroker {
             .chain(properties)
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect_map();
-        let config = BrokerConfig::from_properties(&properties)
+
+        let mut broker = TemporaryBroker {
+            address: String::new(),
+            properties,
+            running: None,
+            _directory: directory,
+        };
+        broker.launch(StartupTopics::with_one_replica(topics))?;
+        Ok(broker)
+    }
+
+    /// Returns the `host:port` for a client's `bootstrap.servers`.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Shuts the broker down and starts it again, with its data and on the same port. Returns when
+    /// it serves clients.
+    pub fn restart(&mut self) -> io::Result<()> {
+        self.stop();
+        self.launch(StartupTopics::default())
+    }
+
+    fn launch(&mut self, topics: StartupTopics) -> io::Result<()> {
+        let config = BrokerConfig::from_properties(&self.properties)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
 
         let (started, start) = mpsc::channel();
@@ -57,29 +98,27 @@ impl TemporaryBroker {
         let thread = std::thread::Builder::new()
             .name("temporary-broker".to_owned())
             .spawn(move || {
-                let outcome = run(config, &started, stopped);
-                drop(directory);
-                if let Err(error) = outcome {
+                if let Err(error) = run(config, &topics, &started, stopped) {
                     let _ = started.send(Err(error));
                 }
             })?;
-        let address = start
+        self.running = Some((stop, thread));
+
+        let (address, by_listener) = start
             .recv()
             .map_err(|_| io::Error::other("the broker panicked while it started"))??;
-        Ok(TemporaryBroker {
-            address,
-            running: Some((stop, thread)),
-        })
+        self.address = address;
+        if let Some(listeners) = self.properties.get_mut("listeners") {
+            let fixed: Vec<String> = listeners
+                .split(',')
+                .map(|it| with_picked_port(it, &by_listener).unwrap_or_else(|| it.to_owned()))
+                .collect();
+            *listeners = fixed.join(",");
+        }
+        Ok(())
     }
 
-    /// Returns the `host:port` for a client's `bootstrap.servers`.
-    pub fn address(&self) -> &str {
-        &self.address
-    }
-}
-
-impl Drop for TemporaryBroker {
-    fn drop(&mut self) {
+    fn stop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
             // Ignore the result, because a panic in the broker thread was already printed.
@@ -88,10 +127,32 @@ impl Drop for TemporaryBroker {
     }
 }
 
-/// Starts a node, sends its address, and serves until `stopped`. Releases all files on return.
+impl Drop for TemporaryBroker {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Leaves out the properties, which may hold passwords.
+impl fmt::Debug for TemporaryBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "TemporaryBroker({})", self.address)
+    }
+}
+
+/// Replaces the 0 in `NAME://HOST:0` with the listener's port. Returns `None` for any other port.
+fn with_picked_port(listener: &str, addresses: &BTreeMap<String, String>) -> Option<String> {
+    let without_port = listener.trim().strip_suffix(":0")?;
+    let (name, _) = without_port.split_once("://")?;
+    let (_, port) = addresses.get(&name.to_uppercase())?.rsplit_once(':')?;
+    Some(format!("{without_port}:{port}"))
+}
+
+/// Starts a node, sends its addresses, and serves until `stopped`. Releases all files on return.
 fn run(
     config: BrokerConfig,
-    started: &mpsc::Sender<io::Result<String>>,
+    topics: &StartupTopics,
+    started: &mpsc::Sender<io::Result<Addresses>>,
     stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
     // Heavy appends call `block_in_place`, which panics in the single thread of a `#[tokio::test]`.
@@ -101,15 +162,26 @@ fn run(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default())
-            .await
-            .map_err(io::Error::other)?;
-        let _ = started.send(Ok(server.address().to_owned()));
-        tokio::select! {
-            reason = server.failed() => error!("{reason}"),
-            _ = stopped => {}
+        let Ok(server) = Server::start_until(
+            Arc::new(config),
+            SystemClock::shared(),
+            Arc::default(),
+            topics,
+            |_, _| Ok(()),
+            std::future::pending::<Infallible>(),
+        )
+        .await
+        .map_err(io::Error::other)?;
+
+        let created = server.wait_for_topics(topics).await;
+        if created.is_ok() {
+            let _ = started.send(Ok((server.address().to_owned(), server.addresses.clone())));
+            tokio::select! {
+                reason = server.failed() => error!("{reason}"),
+                _ = stopped => {}
+            }
         }
         server.shutdown().await;
-        Ok(())
+        created.map_err(io::Error::other)
     })
 }
