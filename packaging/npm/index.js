@@ -1,18 +1,27 @@
 // A Kafka broker for tests, in milliseconds and without containers:
 //
 //   const broker = await require("ottla").start();
-//   const kafka = new Kafka({ brokers: [broker.bootstrapServers] });
+//   const kafka = new Kafka({ brokers: broker.bootstrapServers.split(",") });
 //   await broker.stop();
 "use strict";
 
 const { execFileSync, spawn } = require("node:child_process");
+const { randomInt } = require("node:crypto");
 const { once } = require("node:events");
-const { mkdtempSync } = require("node:fs");
+const { existsSync, mkdtempSync, rmSync, writeFileSync } = require("node:fs");
+const { createServer } = require("node:net");
 const { tmpdir } = require("node:os");
-const { join } = require("node:path");
+const { join, resolve } = require("node:path");
 const { createInterface } = require("node:readline");
 
 /** @typedef {typeof import("./index.js")} Declared What index.d.ts promises. */
+/** @typedef {import("node:net").Socket} Socket */
+
+const START_TIMEOUT_SECONDS = 120;
+const MAX_LOG_LENGTH = 1_000_000;
+// A cluster uses one of these blocks of ports, which lie below those that the system assigns. The
+// Python package has the same blocks.
+const PORT_BLOCKS = { first: 10_000, size: 20, count: 1000 };
 
 /** @type {Declared["program"]} */
 const program = join(__dirname, "bin", "ottla");
@@ -30,28 +39,182 @@ function tools() {
   return directory;
 }
 
-/** @type {Declared["start"]} */
-async function start({ properties = {}, data } = {}) {
-  const place = data ? ["--data", data] : ["--ephemeral"];
-  const overrides = Object.entries(properties).flatMap(([name, value]) => ["--override", `${name}=${value}`]);
-  // Its standard input ends with this process, however that ends.
-  const words = ["serve", "--listen", "localhost:0", "--until-stdin-ends", ...place, ...overrides];
-  const child = spawn(program, words, { env: { KAFKA_LOG: "warn", ...process.env }, stdio: "pipe" });
-  let log = "";
-  child.stderr.on("data", (text) => (log = (log + text).slice(-10000)));
+/**
+ * Returns a server on a port, or nothing if the port is taken.
+ * @param {number} port
+ */
+function occupy(port) {
+  const server = createServer((connection) => connection.destroy());
+  server.listen({ host: "127.0.0.1", port, exclusive: true });
+  return once(server, "listening").then(() => server.unref(), () => undefined);
+}
+
+/**
+ * Finds a free block of ports, and keeps other tests out of it by listening on its first. Nodes
+ * that pick their own ports could not be given the same ones again.
+ */
+async function reservePorts() {
+  for (let attempt = 0; attempt < 100; attempt++) {
+    const first = PORT_BLOCKS.first + PORT_BLOCKS.size * randomInt(PORT_BLOCKS.count);
+    const lock = await occupy(first);
+    if (!lock) continue;
+
+    const others = Array.from({ length: PORT_BLOCKS.size - 1 }, (_, index) => first + 1 + index);
+    const probes = await Promise.all(others.map(occupy));
+    for (const probe of probes) probe?.close();
+    if (probes.every(Boolean)) return { firstFree: others[0], release: () => lock.close() };
+    lock.close();
+  }
+  throw new Error("found no free ports for the nodes");
+}
+
+/**
+ * Makes a temporary directory, which is deleted even if this process is killed: a shell does that
+ * once every process that holds `pipe` has ended.
+ */
+function makeDirectory() {
+  const path = mkdtempSync(join(tmpdir(), "ottla-"));
+  const words = ["-c", 'read line; command -p rm -rf "$0"', path];
+  // A minimal container has no shell. There only `remove` deletes the directory.
+  const cleaner = existsSync("/bin/sh")
+    ? spawn("/bin/sh", words, { stdio: ["pipe", "ignore", "ignore"], detached: true })
+    : undefined;
+  const pipe = /** @type {Socket | undefined} */ (cleaner?.stdin);
+  cleaner?.unref();
+  pipe?.unref();
+
+  const remove = () => {
+    rmSync(path, { recursive: true, force: true });
+    pipe?.destroy();
+  };
+  return { path, pipe, remove };
+}
+
+/**
+ * Returns the path for --topics, and writes that file unless `topics` is a path.
+ * @param {NonNullable<import("./index.js").Options["topics"]>} topics
+ * @param {string} directory
+ */
+function topicsFile(topics, directory) {
+  if (typeof topics === "string") return topics;
+
+  const entries = Array.isArray(topics)
+    ? topics.map((name) => ({ name }))
+    : Object.entries(topics).map(([name, partitions]) => ({ name, partitions }));
+  const file = join(directory, "topics.json");
+  writeFileSync(file, JSON.stringify({ topics: entries }));
+  return file;
+}
+
+/**
+ * Runs `ottla serve`, and returns when the broker is ready, and the registry if it has a port.
+ * @param {string[]} options
+ * @param {{ broker: string, registry?: string }} ports
+ * @param {{ env: NodeJS.ProcessEnv, pipe?: Socket, log: string }} shared What all runs of a broker share.
+ */
+async function serve(options, ports, shared) {
+  const words = ["serve", "--listen", `localhost:${ports.broker}`, "--until-stdin-ends", ...options];
+  if (ports.registry) words.push("--with", `schema-registry=${ports.registry}`);
+  // Its input ends with this process, however that ends. In a session of its own, it gets no signal
+  // that is meant for the test runner's process group.
+  const child = spawn(program, words, {
+    env: shared.env,
+    stdio: ["pipe", "pipe", "pipe", shared.pipe ?? "ignore"],
+    detached: true,
+  });
   const ended = once(child, "close");
-  const lines = createInterface({ input: child.stdout });
-  const ready = await Promise.race([once(lines, "line"), ended.then(() => undefined)]);
-  if (!ready) throw new Error(log.trim() || "the broker did not start");
+  const [stdin, stdout, stderr] = /** @type {Socket[]} */ ([child.stdin, child.stdout, child.stderr]);
+  const handles = [child, stdin, stdout, stderr];
+  stderr.setEncoding("utf8").on("data", (text) => (shared.log = (shared.log + text).slice(-MAX_LOG_LENGTH)));
+
+  const lines = createInterface({ input: stdout });
+  /** @type {(name: string) => Promise<string>} */
+  const addressOf = (name) =>
+    new Promise((found) => {
+      lines.on("line", (line) => line.startsWith(`${name} ready on `) && found(line.split(" ")[3]));
+    });
+  const ready = Promise.all([addressOf("ottla"), ports.registry ? addressOf("schema-registry") : undefined]);
+
+  // The program keeps trying to create a topic or to start the registry.
+  let late = "";
+  const timer = setTimeout(() => {
+    late = `the broker was not ready after ${START_TIMEOUT_SECONDS} s\n`;
+    child.kill();
+  }, START_TIMEOUT_SECONDS * 1000);
+  const addresses = await Promise.race([ready, ended.then(() => undefined)]).finally(() => clearTimeout(timer));
+  if (!addresses) throw new Error((late + shared.log.slice(-10_000)).trim() || "the broker did not start");
+
   // The broker alone keeps no test runner waiting.
-  const pipes = /** @type {import("node:net").Socket[]} */ ([child.stdin, child.stdout, child.stderr]);
-  for (const handle of [child, ...pipes]) handle.unref();
-  const stop = async () => {
-    child.ref();
-    child.stdin.end();
+  for (const handle of handles) handle.unref();
+  const end = async () => {
+    for (const handle of handles) handle.ref();
+    child.kill();
     await ended;
   };
-  return { bootstrapServers: ready[0].split(" ")[3], stop };
+  return { bootstrapServers: addresses[0], schemaRegistryUrl: addresses[1], end };
+}
+
+/** @param {string} address */
+const portOf = (address) => address.slice(address.lastIndexOf(":") + 1);
+
+/** @type {Declared["start"]} */
+async function start({ properties = {}, data, topics, schemaRegistry = false, nodes = 1 } = {}) {
+  const reserved = nodes === 1 ? undefined : await reservePorts();
+  const directory = makeDirectory();
+  const release = () => {
+    directory.remove();
+    reserved?.release();
+  };
+
+  const ownData = join(directory.path, "data");
+  const options = nodes === 1 ? [] : ["--nodes", String(nodes)];
+  if (data) {
+    // The working directory may change before a restart. The program expands a tilde.
+    options.push("--data", data.startsWith("~/") ? data : resolve(data));
+  } else if (nodes === 1) {
+    // The broker would delete a directory of its own at a restart.
+    options.push("--ephemeral", "--override", `log.dirs=${ownData}`);
+  } else {
+    options.push("--data", ownData, "--new-cluster");
+  }
+  for (const [name, value] of Object.entries(properties)) options.push("--override", `${name}=${value}`);
+
+  const shared = { env: { KAFKA_LOG: "warn", ...process.env }, pipe: directory.pipe, log: "" };
+  /** @type {Awaited<ReturnType<typeof serve>>} */
+  let running;
+  try {
+    const firstStart = topics ? ["--topics", topicsFile(topics, directory.path)] : [];
+    const ports = { broker: String(reserved?.firstFree ?? 0), registry: schemaRegistry ? "0" : undefined };
+    running = await serve([...options, ...firstStart], ports, shared);
+  } catch (error) {
+    release();
+    throw error;
+  }
+  const { bootstrapServers, schemaRegistryUrl } = running;
+
+  // A test that times out during a restart calls `stop` meanwhile, so calls run one after another.
+  let previous = Promise.resolve();
+  /** @param {() => Promise<void>} step */
+  const inOrder = (step) => () => (previous = previous.then(step, step));
+  let isStopped = false;
+
+  const restart = inOrder(async () => {
+    if (isStopped) throw new Error("a broker cannot restart after stop()");
+    await running.end();
+
+    const registry = schemaRegistryUrl && portOf(schemaRegistryUrl);
+    running = await serve(options, { broker: portOf(bootstrapServers.split(",")[0]), registry }, shared);
+    if (running.bootstrapServers !== bootstrapServers) {
+      const moved = `the broker has moved to ${running.bootstrapServers}`;
+      throw new Error(`${moved}; give the property listeners a port other than 0`);
+    }
+  });
+  const stop = inOrder(async () => {
+    isStopped = true;
+    await running.end();
+    release();
+  });
+  return { bootstrapServers, schemaRegistryUrl, log: () => shared.log, restart, stop };
 }
 
 /** @type {Declared} */
