@@ -14,6 +14,7 @@ pub use crate::config::bootstrap::with_default_port;
 pub use crate::config::choices::properties;
 pub use crate::config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use crate::config::is_property_of;
+pub use crate::config::logging::{disable_config_logging, log_config_warnings};
 pub use crate::conn::login::prefetch_credentials as prepare_login;
 use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;

@@ -217,6 +217,7 @@ impl<S: Subscriber> Layer<S> for LoggerDiscovery {
 ///
 /// Text output goes through `stderr`, so that the caller can coordinate it with a progress bar.
 pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result<(), String> {
+    ottla_client::internal::disable_config_logging();
     let text = std::env::var("KAFKA_LOG").unwrap_or_default();
     let targets = match checked_filter(&text)
         .map_err(|problem| format!("KAFKA_LOG: {problem}"))?

@@ -117,6 +117,7 @@ impl Cluster {
     /// and its reason. `client_id` is used if `client.id` is not set. Before that it waits up to
     /// `bootstrap.resolve.timeout.ms` for one of the names to resolve.
     pub async fn connect(config: &ClientConfig, client_id: &str) -> Result<Cluster, ClientError> {
+        crate::config::logging::log_at_start(config.warnings());
         Cluster::connect_boxed(config, client_id).await
     }
 

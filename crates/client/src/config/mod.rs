@@ -15,6 +15,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod choices;
 pub(crate) mod connect_to;
 mod definitions;
+pub(crate) mod logging;
 mod providers;
 mod rules;
 mod value;
@@ -456,6 +457,19 @@ impl ClientConfig {
         self.kind
     }
 
+    /// Fails if the configuration is for another kind of client, whose getters would panic.
+    pub(crate) fn require_kind(&self, kind: ClientKind) -> Result<(), ConfigError> {
+        if self.kind == kind {
+            return Ok(());
+        }
+        let message = format!(
+            "the configuration was built for ClientKind::{:?}; a {} needs ClientKind::{kind:?}",
+            self.kind,
+            kind.noun()
+        );
+        Err(ConfigError::rule("kind", message))
+    }
+
     /// Returns the servers to connect to first. There is at least one.
     pub fn bootstrap_servers(&self) -> &[BootstrapServer] {
         &self.servers
@@ -466,7 +480,8 @@ impl ClientConfig {
         &self.credentials
     }
 
-    /// Returns one-line warnings for stderr. All unknown keys share one warning.
+    /// Returns one-line warnings. All unknown keys share one. A client logs them when it connects,
+    /// once for each process.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -535,7 +550,6 @@ impl ClientConfig {
     }
 
     /// Defers connecting until a call needs a broker, as Kafka's clients do.
-    #[doc(hidden)]
     pub fn with_lazy_connect(mut self) -> ClientConfig {
         self.is_lazy_connect = true;
         self
@@ -947,6 +961,31 @@ mod tests {
                         bytes here), metric.reporters, metrics.num.samples (this client reports no \
                         metrics)";
         assert_eq!(config.warnings(), [expected]);
+    }
+
+    #[test]
+    fn message_timeout_sets_the_delivery_timeout() {
+        const KEY: &str = "message.timeout.ms";
+        let limits = |properties: &[(&str, &str)]| {
+            let config = producer(properties).expect("valid");
+            let limits = ["delivery.timeout.ms", "max.block.ms", "linger.ms"];
+            (limits.map(|key| config.int(key)), config.warnings().len())
+        };
+
+        assert_eq!(limits(&[(KEY, "5000")]), ([5000, 5000, 5], 0));
+        assert_eq!(limits(&[(KEY, "0")]), ([i32::MAX, 60_000, 5], 0));
+        assert_eq!(
+            limits(&[(KEY, "5000"), ("linger.ms", "9000")]),
+            ([5000, 5000, 2500], 0)
+        );
+        assert_eq!(
+            limits(&[(KEY, "5000"), ("transactional.id", "t")]),
+            ([5000, 60_000, 5], 0)
+        );
+        assert_eq!(
+            limits(&[(KEY, "5000"), ("delivery.timeout.ms", "40000")]),
+            ([40_000, 60_000, 5], 1)
+        );
     }
 
     #[test]

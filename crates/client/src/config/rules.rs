@@ -220,6 +220,7 @@ impl ClientConfig {
             }
             self.put("delivery.timeout.ms", Value::Integer(least));
         }
+        self.apply_message_timeout();
         match self.string("partitioner.class").map(str::to_owned) {
             None => Ok(()),
             Some(class) if class == ROUND_ROBIN_PARTITIONER => Ok(()),
@@ -230,6 +231,34 @@ impl ClientConfig {
                 );
                 Err(ConfigError::invalid("partitioner.class", class, reason))
             }
+        }
+    }
+
+    /// Applies librdkafka's name for `delivery.timeout.ms`. Under this name it may be shorter than
+    /// the request timeout, covers the wait for metadata too, and is unlimited if it is 0.
+    fn apply_message_timeout(&mut self) {
+        if !self.is_set("message.timeout.ms") {
+            return;
+        }
+        if self.is_set("delivery.timeout.ms") {
+            let warning = "message.timeout.ms has no effect with delivery.timeout.ms";
+            return self.warnings.push(warning.to_owned());
+        }
+
+        let timeout = match self.long("message.timeout.ms") {
+            0 => i32::MAX.into(),
+            timeout => timeout,
+        };
+        self.put("delivery.timeout.ms", Value::Integer(timeout));
+
+        // A record must be sent before it expires.
+        if self.long("linger.ms") >= timeout {
+            self.put("linger.ms", Value::Integer(timeout / 2));
+        }
+        // In a transactional producer, `max.block.ms` also limits the calls about transactions.
+        if !self.is_set("max.block.ms") && !self.is_set("transactional.id") {
+            let limit = timeout.min(self.long("max.block.ms"));
+            self.put("max.block.ms", Value::Integer(limit));
         }
     }
 

@@ -120,6 +120,7 @@ impl Producer {
     /// Connects and starts the producer. As in Kafka, a topic that does not exist is created on
     /// first use if the brokers allow it.
     pub async fn connect(config: &ClientConfig) -> Result<Producer, ClientError> {
+        config.require_kind(crate::ClientKind::Producer)?;
         let client_id = format!(
             "producer-{}",
             config.string("transactional.id").unwrap_or("1")
@@ -136,6 +137,8 @@ impl Producer {
         auto_create: AutoCreate,
         clock: Arc<dyn Clock>,
     ) -> Result<Producer, ClientError> {
+        config.require_kind(crate::ClientKind::Producer)?;
+        crate::config::logging::log_at_start(config.warnings());
         let batching = batch_config(config);
         let idempotent = batching.idempotent;
         let sending = sender_config(config, auto_create);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::ShareConsumerError;
 use crate::cluster::AutoCreate;
-use crate::config::{ClientConfig, ConfigError};
+use crate::config::{ClientConfig, ClientKind, ConfigError};
 
 pub(super) struct Settings {
     pub(super) group_id: String,
@@ -27,6 +27,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(config: &ClientConfig) -> Result<Settings, ShareConsumerError> {
+        config.require_kind(ClientKind::Consumer)?;
         let given = |key: &str| {
             config
                 .string(key)

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::{is_property_of, properties};
+use ottla_client::internal::{is_property_of, log_config_warnings, properties};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::escape::line;
 use ottla_wire::common::suggest;
@@ -113,7 +113,7 @@ const UNSUPPORTED: &[(&str, &[&str])] = &[
     ),
     (
         "commit.interval.ms says when offsets are committed",
-        &["auto.commit."],
+        &["auto.commit.", "enable.auto.offset.store"],
     ),
     (
         "it names a Java class",
@@ -235,8 +235,8 @@ impl ClientConfigs {
             if warning.starts_with("These configurations") {
                 return Err(StreamsError::Config(warning.clone()));
             }
-            tracing::warn!("{warning}");
         }
+        log_config_warnings(config.warnings());
         let config = Arc::new(config);
         known.push((all, Arc::downgrade(&config)));
         Ok(config)

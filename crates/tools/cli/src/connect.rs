@@ -117,7 +117,9 @@ pub fn client_builder(
 ) -> anyhow::Result<ClientConfigBuilder> {
     let mut builder = ClientConfig::builder(kind)
         .profile_from(profile(session)?)
-        .environment(env_servers_unless_compat(session));
+        .environment(env_servers_unless_compat(session))
+        // A file that is shared with a librdkafka program must not stop a tool's commits.
+        .flag("enable.auto.offset.store", "true");
 
     for name in files {
         if let Some(path) = options.value(name)? {

@@ -313,6 +313,7 @@ impl Session {
 
     /// Writes client logs to standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
+        ottla_client::internal::disable_config_logging();
         let Some(filter) = self
             .variable("KAFKA_LOG")
             .filter(|filter| !filter.is_empty())

@@ -321,6 +321,10 @@ pub(super) fn is_only_for_workers(key: &str) -> bool {
 }
 
 pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> bool {
+    // A worker chooses the offsets to commit, and sets `delivery.timeout.ms`, which overrides this.
+    if ["enable.auto.offset.store", "message.timeout.ms"].contains(&key) {
+        return true;
+    }
     if ottla_client::internal::properties(kind)
         .iter()
         .any(|(name, _)| *name == key)

@@ -673,7 +673,10 @@ fn client_config(
             .environment(servers);
     }
 
-    builder = builder.file(from_file);
+    // A file that is shared with a librdkafka program must not stop this tool's commits.
+    builder = builder
+        .file(from_file)
+        .flag("enable.auto.offset.store", "true");
     for (key, value) in properties {
         builder = builder.property(key, value);
     }
