@@ -468,6 +468,8 @@ async fn unrecoverable_errors_are_returned_from_poll() {
         consumer.subscribe(["t"]).expect("a group");
         let error = consumer.poll(LONG_TIMEOUT).await.expect_err("refused");
         assert_eq!(error.code(), Some(code), "{error}");
+        assert!(consumer.is_fatal(&error));
+        assert_eq!(consumer.poll(Duration::ZERO).await, Err(error));
     }
 }
 

@@ -7,6 +7,7 @@ mod conn;
 mod consumer;
 mod consumer_positions;
 mod consumer_protocol;
+mod consumer_state;
 pub(crate) mod fake_broker;
 mod fetch_sessions;
 mod group_protocol;

@@ -109,7 +109,7 @@ impl Shared {
         await_commit_within(limit, outcome).await
     }
 
-    /// Queues a commit of the positions if `auto.commit.interval.ms` has passed. Polls call this.
+    /// Queues a commit of the positions if `auto.commit.interval.ms` has passed.
     pub(super) fn auto_commit_if_due(&self) {
         let Some(interval) = self.settings.auto_commit_interval else {
             return;
@@ -144,6 +144,23 @@ impl Shared {
     }
 }
 
+impl State {
+    fn check_commit_of_positions(&mut self) -> CommitResult {
+        self.check_usable()?;
+        if self.has_lost {
+            return Err(ConsumerError::CommitFailed);
+        }
+
+        if std::mem::take(&mut self.should_explain_store) {
+            tracing::warn!(
+                "with enable.auto.offset.store=false nothing is committed until store_offset is \
+                 called"
+            );
+        }
+        Ok(())
+    }
+}
+
 async fn await_commit(outcome: oneshot::Receiver<CommitResult>) -> CommitResult {
     outcome
         .await
@@ -171,12 +188,10 @@ fn timeout_error(limit: Duration, last: Option<ClientError>) -> ConsumerError {
 }
 
 impl Consumer {
-    /// Commits the positions, retrying for up to `default.api.timeout.ms`. Fails if the partitions
-    /// were lost since the last poll.
+    /// Commits the positions, or the stored offsets with `enable.auto.offset.store=false`. Retries
+    /// for up to `default.api.timeout.ms`. Fails if the partitions were lost since the last poll.
     pub async fn commit_sync(&self) -> Result<(), ConsumerError> {
-        if self.shared.state().has_lost {
-            return Err(ConsumerError::CommitFailed);
-        }
+        self.shared.state().check_commit_of_positions()?;
         self.shared
             .commit(State::positions, self.shared.cluster.call_timeout())
             .await
@@ -187,6 +202,18 @@ impl Consumer {
         &self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
     ) -> Result<(), ConsumerError> {
+        {
+            let mut state = self.shared.state();
+            state.check_usable()?;
+            state.should_explain_store = false;
+            // The next commit of the stored offsets must not undo this one.
+            for (partition, offset) in offsets {
+                if let Some(assigned) = state.partition_mut(partition) {
+                    assigned.store(offset.clone());
+                }
+            }
+        }
+
         let positions = |state: &State| {
             let positions = offsets.iter().map(|(partition, offset)| {
                 let topic_id = state
@@ -213,9 +240,9 @@ impl Consumer {
     pub fn commit_async(&self) -> JoinHandle<Result<(), ConsumerError>> {
         let (done, outcome) = oneshot::channel();
         {
-            let state = self.shared.state();
-            if state.has_lost {
-                drop(done.send(Err(ConsumerError::CommitFailed)));
+            let mut state = self.shared.state();
+            if let Err(error) = state.check_commit_of_positions() {
+                drop(done.send(Err(error)));
             } else {
                 self.shared
                     .queue_commit(&state, state.positions(), None, Some(done));
@@ -245,7 +272,21 @@ pub(super) async fn run(shared: Arc<Shared>, queue: mpsc::UnboundedReceiver<Comm
         biased;
         () = shared.closed() => {}
         () = committer.work() => {}
+        () = commit_between_polls(&shared) => {}
     }
+}
+
+/// Commits stored offsets when they are due. Unlike positions, they are safe to commit at any time.
+async fn commit_between_polls(shared: &Shared) {
+    const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+    while shared.settings.commits_stored_offsets
+        && let Some(interval) = shared.settings.auto_commit_interval
+    {
+        sleep((interval / 4).max(MIN_CHECK_INTERVAL)).await;
+        shared.auto_commit_if_due();
+    }
+    std::future::pending().await
 }
 
 struct Committer {

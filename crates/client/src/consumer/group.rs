@@ -188,7 +188,13 @@ impl GroupProtocol for ConsumerProtocol {
     }
 
     fn on_error(&mut self, error: ClientError) {
-        self.shared.fail(error.into());
+        // The member stops after this error, because a join would fence its replacement.
+        if error.is(ErrorCode::FencedInstanceId) {
+            tracing::error!(%error, "this consumer cannot be a member of the group");
+            self.shared.fail_for_good(error.into());
+        } else {
+            self.shared.fail(error.into());
+        }
     }
 
     fn on_join_failed(&mut self, error: ClientError) {

@@ -1,4 +1,4 @@
-//! Rebalance callbacks that run before partitions are revoked, and before new ones are read.
+//! Lets the caller act before partitions are revoked, and before new ones are read.
 //!
 //! Source: `ConsumerRebalanceListener`.
 
@@ -10,6 +10,15 @@ use tokio::time::Instant;
 use super::state::State;
 use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
 
+/// The result of [`Consumer::poll_event`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConsumerEvent {
+    /// Empty if the poll has timed out.
+    Records(Vec<ConsumerRecord>),
+    Rebalance(RebalanceEvent),
+}
+
 /// Handles rebalances inside [`Consumer::poll_with_hook`], with both group protocols.
 ///
 /// The methods run on the caller's task and may use the consumer, except to poll. The rebalance
@@ -18,7 +27,9 @@ use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
 ///
 /// If a method fails or the poll's future is dropped, the next poll calls the method again, unless
 /// the partitions are lost by then. So a hook that wants the rebalance to continue after an error
-/// handles the error itself.
+/// handles the error itself. If calls are dropped three times in a row and for three seconds, the
+/// consumer warns, releases the partitions that the group waits for, and reports them as lost. In a
+/// `select!`, use [`Consumer::poll_event`] instead.
 ///
 /// [`Consumer::close`] and [`Consumer::unsubscribe`] call no hook: flush and commit before them.
 ///
@@ -100,6 +111,10 @@ pub trait RebalanceHook {
     /// The error of the methods, and of a poll with this hook.
     type Error: From<ConsumerError>;
 
+    /// Whether the calls are cancelled on purpose, to defer the rebalance to a later poll.
+    #[doc(hidden)]
+    const DEFERS: bool = false;
+
     /// Called before these partitions go to other members. They are still assigned and return no
     /// more records. The member's generation is still valid, so commits succeed, also in a
     /// transaction. An automatic commit follows this call.
@@ -140,6 +155,57 @@ impl Consumer {
         hook: &mut H,
     ) -> Result<Vec<ConsumerRecord>, H::Error> {
         let deadline = Instant::now().checked_add(timeout);
+        loop {
+            // The hook runs outside the poll, so that its time counts towards the poll interval.
+            let event = match self.next_event(deadline).await? {
+                ConsumerEvent::Records(records) => {
+                    self.shared.state().unfinished_hooks = None;
+                    return Ok(records);
+                }
+                ConsumerEvent::Rebalance(event) => event,
+            };
+
+            let may_run = H::DEFERS || self.shared.state().begin_hook(Instant::now());
+            if !may_run {
+                tracing::warn!(
+                    ?event,
+                    "the rebalance hook never finishes, because poll_with_hook keeps being \
+                     cancelled; partitions that must be revoked count as lost. In a select!, use \
+                     poll_event"
+                );
+                continue;
+            }
+
+            let outcome = match &event {
+                RebalanceEvent::Revoked(partitions) => {
+                    hook.on_partitions_revoked(self, partitions).await
+                }
+                RebalanceEvent::Lost(partitions) => hook.on_partitions_lost(self, partitions).await,
+                RebalanceEvent::Assigned(partitions) => {
+                    hook.on_partitions_assigned(self, partitions).await
+                }
+            };
+            self.shared.state().unfinished_hooks = None;
+            outcome?;
+
+            // The next loop iteration wakes both tasks.
+            self.shared.state().hook_succeeded(&event);
+        }
+    }
+
+    /// As [`Consumer::poll`], but also returns each step of a rebalance, at the times at which a
+    /// [`RebalanceHook`] is called. The rebalance waits until the next poll begins, so the caller
+    /// can flush, commit or seek first. Unlike a hook, this work is not cancelled with the poll,
+    /// which makes this the method for a `select!`.
+    pub async fn poll_event(&self, timeout: Duration) -> Result<ConsumerEvent, ConsumerError> {
+        let polled = self.next_event(Instant::now().checked_add(timeout)).await?;
+        if let ConsumerEvent::Rebalance(event) = &polled {
+            self.shared.state().returned_event = Some(event.clone());
+        }
+        Ok(polled)
+    }
+
+    async fn next_event(&self, deadline: Option<Instant>) -> Result<ConsumerEvent, ConsumerError> {
         let take = |state: &mut State, max| match state.next_hook_event() {
             Some(event) => Ok((Some(event), Vec::new())),
             None => state.take(max).map(|records| (None, records)),
@@ -148,27 +214,7 @@ impl Consumer {
             event.is_none() && records.is_empty()
         };
 
-        loop {
-            // The hook runs outside the poll, so that its time counts towards the poll interval.
-            let (event, records) = self.poll_until(deadline, true, take, is_nothing).await?;
-            let Some(event) = event else {
-                return Ok(records);
-            };
-
-            match &event {
-                RebalanceEvent::Revoked(partitions) => {
-                    hook.on_partitions_revoked(self, partitions).await?
-                }
-                RebalanceEvent::Lost(partitions) => {
-                    hook.on_partitions_lost(self, partitions).await?
-                }
-                RebalanceEvent::Assigned(partitions) => {
-                    hook.on_partitions_assigned(self, partitions).await?
-                }
-            }
-
-            // The next loop iteration wakes both tasks.
-            self.shared.state().hook_succeeded(&event);
-        }
+        let (event, records) = self.poll_until(deadline, true, take, is_nothing).await?;
+        Ok(event.map_or(ConsumerEvent::Records(records), ConsumerEvent::Rebalance))
     }
 }

@@ -12,7 +12,8 @@
 //!
 //! Invariant: a rebalance revokes partitions only during a poll, when the caller has processed
 //! everything it got before. So positions that are committed at that point, or by the timer, are
-//! never ahead of the caller. `rebalance` has these rules.
+//! never ahead of the caller. `rebalance` has these rules. A caller that processes records
+//! concurrently chooses the offsets itself (`stored`). `failures` decides which error to return.
 //!
 //! Source: `ClassicKafkaConsumer`, `AsyncKafkaConsumer`; KIP-227, KIP-320, KIP-345, KIP-429,
 //! KIP-848.
@@ -21,6 +22,7 @@ pub mod assignors;
 mod commits;
 mod driver;
 mod error;
+mod failures;
 mod fetch_session;
 pub(crate) mod fetched;
 mod group;
@@ -36,19 +38,21 @@ mod seek_target;
 mod seen_epochs;
 mod settings;
 mod state;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 pub use self::error::ConsumerError;
-pub use self::hook::RebalanceHook;
+pub use self::hook::{ConsumerEvent, RebalanceHook};
 pub use self::settings::OffsetReset;
 use self::settings::Settings;
 use self::state::{State, Subscription};
@@ -64,6 +68,7 @@ use super::metadata::TopicMetadata;
 pub use ottla_wire::protocol::batch::{RecordHeader, RecordRef, TimestampType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
+use crate::error::ClientError;
 use crate::retry::MAX_TIMEOUT;
 
 /// A consumed record.
@@ -156,17 +161,6 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Stores an error for the next poll, unless the same error is already pending.
-    fn fail(&self, error: ConsumerError) {
-        {
-            let mut state = self.state();
-            if state.errors.back() != Some(&error) {
-                state.errors.push_back(error);
-            }
-        }
-        self.ready.notify_waiters();
-    }
-
     /// Logs a rebalance event and passes it to the listener, unless it removes no partitions.
     fn notify_listener(&self, event: RebalanceEvent) {
         if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = &event
@@ -253,12 +247,39 @@ impl Drop for PollGuard<'_> {
     }
 }
 
+/// Ends the consumer when one of its tasks stops early, through a panic or with its runtime.
+struct TaskGuard(Arc<Shared>);
+
+impl TaskGuard {
+    fn spawn(
+        shared: &Arc<Shared>,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> tokio::task::JoinHandle<()> {
+        let guard = TaskGuard(Arc::clone(shared));
+        tokio::spawn(async move {
+            let _guard = guard;
+            task.await
+        })
+    }
+}
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        let error = ClientError::Closed("consumer's background task");
+        self.0.fail_for_good(error.into());
+    }
+}
+
+/// How long a poll waits before it repeats a lasting error. Without this, a loop that logs the
+/// error and polls again would use a whole core.
+const ERROR_REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The default time limit for closing a consumer, as in Kafka.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 const TIME_RESERVED_FOR_LEAVE: Duration = Duration::from_millis(500);
 
-/// A consumer. Dropping it ends its tasks without waiting; [`Consumer::close`] first commits and
-/// leaves the group.
+/// A consumer. Dropping it ends its tasks without a commit, and without waiting for the group to be
+/// left; [`Consumer::close`] does both. It works only as long as the runtime that created it.
 pub struct Consumer {
     shared: Arc<Shared>,
     admin: Admin,
@@ -284,9 +305,9 @@ impl Consumer {
         let (commits, queue) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             cluster: cluster.clone(),
+            state: Mutex::new(State::new(settings.commits_stored_offsets)),
             settings,
             clock: SystemClock::shared(),
-            state: Mutex::default(),
             ready: Notify::new(),
             wake: Notify::new(),
             group_wake: Notify::new(),
@@ -297,12 +318,12 @@ impl Consumer {
         });
 
         tokio::spawn(commits::run(Arc::clone(&shared), queue));
-        let driver = tokio::spawn(driver::run(Arc::clone(&shared)));
+        let driver = TaskGuard::spawn(&shared, driver::run(Arc::clone(&shared)));
         let group = shared.settings.group_id.is_some().then(|| {
             if shared.settings.by_consumer_protocol {
-                tokio::spawn(membership::run(Arc::clone(&shared)))
+                TaskGuard::spawn(&shared, membership::run(Arc::clone(&shared)))
             } else {
-                tokio::spawn(group::run(Arc::clone(&shared)))
+                TaskGuard::spawn(&shared, group::run(Arc::clone(&shared)))
             }
         });
 
@@ -365,10 +386,12 @@ impl Consumer {
         }
 
         let mut state = self.shared.state();
+        state.check_usable()?;
         if matches!(state.subscription, Subscription::Manual) {
             state.assign([]);
         }
         state.subscription = subscription;
+        state.error = None;
         drop(state);
 
         self.shared.group_wake.notify_one();
@@ -431,12 +454,44 @@ impl Consumer {
     }
 
     /// Returns the next records, at most `max.poll.records` and in order for each partition, or
-    /// none if there are none within `timeout`. This moves the positions past them. It also returns
-    /// errors in a partition's data. The call may be repeated after any error.
+    /// none if there are none within `timeout`. This moves the positions past them.
+    ///
+    /// The call may be repeated after an error, unless [`Consumer::is_fatal`] says otherwise. While
+    /// a partition cannot be read, polls return the records of the others, or else its error. A
+    /// seek clears that error, and a pause suspends it.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>, ConsumerError> {
         let deadline = Instant::now().checked_add(timeout);
         self.poll_until(deadline, false, State::take, Vec::is_empty)
             .await
+    }
+
+    /// Waits for one record. This is slower than [`Consumer::poll`], which takes many at once.
+    pub async fn recv(&self) -> Result<ConsumerRecord, ConsumerError> {
+        loop {
+            let take_one = |state: &mut State, _| state.take(1);
+            let mut records = self
+                .poll_until(None, false, take_one, Vec::is_empty)
+                .await?;
+            if let Some(record) = records.pop() {
+                return Ok(record);
+            }
+        }
+    }
+
+    /// Returns the results of [`Consumer::recv`] as a stream, which ends after a fatal error. It
+    /// holds no records, so dropping it loses none.
+    pub fn stream(
+        &self,
+    ) -> impl Stream<Item = Result<ConsumerRecord, ConsumerError>> + Send + Unpin + '_ {
+        let results = futures_util::stream::unfold(false, move |has_ended: bool| async move {
+            if has_ended {
+                return None;
+            }
+            let result = self.recv().await;
+            let is_last = result.as_ref().is_err_and(|error| self.is_fatal(error));
+            Some((result, is_last))
+        });
+        Box::pin(results.fuse())
     }
 
     /// Like [`Consumer::poll`], but passes borrowed records to `visit` without allocating. Visits
@@ -458,8 +513,8 @@ impl Consumer {
         .await
     }
 
-    /// Calls `take` under the state's lock until it returns something. Returns an empty result at
-    /// `deadline`, if there is one.
+    /// Calls `take` under the state's lock until it returns something. Otherwise returns a lasting
+    /// error, or an empty result at `deadline`, if there is one.
     async fn poll_until<T: Default>(
         &self,
         deadline: Option<Instant>,
@@ -475,6 +530,7 @@ impl Consumer {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
 
+            let mut wake_at = deadline;
             {
                 let mut state = self.shared.state();
                 let records = take(&mut state, self.shared.settings.max_poll_records)?;
@@ -484,17 +540,32 @@ impl Consumer {
                     self.shared.wake.notify_one();
                     return Ok(records);
                 }
+
+                if state.lasting_error().is_some() {
+                    let due = state.repeat_error_at.unwrap_or_else(Instant::now);
+                    wake_at = Some(deadline.map_or(due, |deadline| deadline.min(due)));
+                }
             }
 
             // Wake the driver: `take` may have freed buffer space without returning records.
             self.shared.wake.notify_one();
-            match deadline {
-                Some(deadline) => tokio::select! {
-                    biased;
-                    () = &mut ready => {}
-                    () = tokio::time::sleep_until(deadline) => return Ok(T::default()),
-                },
-                None => ready.await,
+            let is_due = match wake_at {
+                Some(at) => tokio::time::timeout_at(at, ready).await.is_err(),
+                None => {
+                    ready.await;
+                    false
+                }
+            };
+
+            if is_due {
+                let mut state = self.shared.state();
+                if let Some(error) = state.lasting_error() {
+                    state.repeat_error_at = Some(Instant::now() + ERROR_REPEAT_INTERVAL);
+                    return Err(error);
+                }
+                if wake_at == deadline {
+                    return Ok(T::default());
+                }
             }
 
             self.shared.auto_commit_if_due();
@@ -509,18 +580,21 @@ impl Consumer {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
+        self.shared.state().check_usable()?;
         offsets::committed(&self.shared, partitions).await
     }
 
     /// Returns a topic's partitions. Creates the topic if `allow.auto.create.topics` and the broker
     /// allow it.
     pub async fn partitions_for(&self, topic: &str) -> Result<Arc<TopicMetadata>, ConsumerError> {
+        self.shared.state().check_usable()?;
         let auto_create = self.shared.settings.auto_create;
         Ok(self.shared.cluster.topic(topic, auto_create).await?)
     }
 
     /// Returns the names of all topics.
     pub async fn list_topics(&self) -> Result<Vec<String>, ConsumerError> {
+        self.shared.state().check_usable()?;
         let cluster = &self.shared.cluster;
         let response = cluster.refresh(Topics::All, AutoCreate::Never).await?;
         let names = response.topics.into_iter().filter_map(|topic| topic.name);
@@ -531,7 +605,7 @@ impl Consumer {
     /// automatic, leaves the group unless this is a static member, and closes all connections.
     /// Takes at most `timeout`, a small part of which is reserved for leaving; [`CLOSE_TIMEOUT`] is
     /// Kafka's default. Returns an error if a commit failed; a failure to leave the group is only
-    /// logged. Further calls do nothing.
+    /// logged. Closing it again does nothing; all other calls fail, including a waiting poll.
     pub async fn close(&self, timeout: Duration) -> Result<(), ConsumerError> {
         let timeout = timeout.min(MAX_TIMEOUT);
         let deadline = Instant::now() + timeout;
@@ -539,6 +613,8 @@ impl Consumer {
         if *self.shared.closing.borrow() {
             return Ok(());
         }
+        self.shared
+            .fail_for_good(ClientError::Closed("consumer").into());
 
         // Even a commit without positions waits for the commits that are in progress.
         let mut outcome = Ok(());

@@ -126,9 +126,9 @@ impl PartitionReader {
         }
     }
 
-    /// Returns the oldest error that was not returned yet.
+    /// Returns an error that was not returned yet.
     pub fn take_error(&self) -> Option<ConsumerError> {
-        self.0.shared.state().next_error()
+        self.0.shared.state().take_new_error()
     }
 
     /// Returns a future that ends at the first response or error after this call.

@@ -25,7 +25,11 @@ impl Consumer {
         partition: &TopicPartition,
         change: impl FnOnce(&mut State) -> bool,
     ) -> Result<(), ConsumerError> {
-        let found = change(&mut self.shared.state());
+        let mut state = self.shared.state();
+        state.check_usable()?;
+        let found = change(&mut state);
+        drop(state);
+
         self.shared.wake.notify_one();
         if found {
             Ok(())
@@ -34,7 +38,7 @@ impl Consumer {
         }
     }
 
-    /// Sets the partition's fetch position to `offset`.
+    /// Sets the partition's fetch position to `offset`. Every seek clears the partition's error.
     pub fn seek(
         &self,
         partition: &TopicPartition,
@@ -85,6 +89,7 @@ impl Consumer {
         partitions: &[TopicPartition],
         target: SeekTarget,
     ) -> Result<(), ConsumerError> {
+        self.shared.state().check_usable()?;
         let all = if partitions.is_empty() {
             self.assignment()
         } else {
@@ -141,6 +146,7 @@ impl Consumer {
                 ready.as_mut().enable();
                 {
                     let mut state = self.shared.state();
+                    state.check_usable()?;
                     let assigned = state
                         .partition_mut(partition)
                         .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
@@ -152,7 +158,8 @@ impl Consumer {
                     if !std::mem::replace(&mut assigned.position_wanted, true) {
                         self.shared.wake.notify_one();
                     }
-                    if let Some(error) = state.next_error() {
+                    let own_error = state.partition_error(&|other, _| other == partition);
+                    if let Some(error) = own_error.or_else(|| state.error.take()) {
                         return Err(error);
                     }
                 }

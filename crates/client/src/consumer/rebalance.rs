@@ -5,11 +5,13 @@
 //! commit offsets for the lost partitions under the new generation.
 //!
 //! If the caller polls with a hook, each change waits in the state until the hook has handled it
-//! ([`State::next_hook_event`], [`State::hook_succeeded`]).
+//! ([`State::next_hook_event`], [`State::hook_succeeded`]). A hook that is always cancelled does
+//! not keep partitions from the other members ([`State::begin_hook`]).
 //!
 //! Source: `AbstractCoordinator.ensureActiveGroup`, `AbstractMembershipManager`; KIP-447.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
@@ -19,8 +21,16 @@ use super::state::{HookState, RevokePermission, State, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::group::WakeReason;
 
+/// A hook is taken to never finish once it was cancelled this often in a row, and for this long.
+const MAX_CANCELLED_HOOKS: u32 = 3;
+const MAX_CANCELLED_HOOK_TIME: Duration = Duration::from_secs(3);
+
 impl State {
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
+        if let Some(event) = self.returned_event.take() {
+            self.hook_succeeded(&event);
+        }
+
         let had_hook = std::mem::replace(&mut self.has_hook, has_hook);
         if had_hook && !has_hook {
             // A poll without a hook acts as a no-op hook.
@@ -54,6 +64,7 @@ impl State {
             self.assign([]);
         }
         self.subscription = next;
+        self.error = None;
     }
 
     /// Completes a rebalance with this assignment. The hook is notified even if nothing was added.
@@ -109,6 +120,9 @@ impl State {
         if !self.lost.is_empty() {
             return Some(RebalanceEvent::Lost(self.lost.clone()));
         }
+        if self.fatal_error.is_some() {
+            return None;
+        }
 
         let mut added = Vec::new();
         let (partitions, _) = self.assigned_with_epochs();
@@ -162,6 +176,34 @@ impl State {
             // The partitions were lost while the hook ran, so its next event is `Lost`.
             RebalanceEvent::Revoked(_) => {}
         }
+    }
+
+    /// Counts a call of the hook. Returns false if too many calls were cancelled. The partitions
+    /// that the group waits for are then released, and the hook learns of them as lost.
+    pub(super) fn begin_hook(&mut self, now: Instant) -> bool {
+        let (since, calls) = self.unfinished_hooks.get_or_insert((now, 0));
+        if *calls < MAX_CANCELLED_HOOKS || now < *since + MAX_CANCELLED_HOOK_TIME {
+            *calls += 1;
+            return true;
+        }
+        self.unfinished_hooks = None;
+
+        if let RevokePermission::Requested(revoked) | RevokePermission::Announced(revoked) =
+            &mut self.permission
+        {
+            for partition in std::mem::take(revoked) {
+                let Some(assigned) = self.partition_mut(&partition) else {
+                    continue;
+                };
+                assigned.revoking = true;
+                let before = std::mem::replace(&mut assigned.hook_state, HookState::NotNotified);
+                if before != HookState::NotNotified {
+                    self.lost.push(partition);
+                }
+            }
+            self.permission = RevokePermission::Granted(self.positions());
+        }
+        false
     }
 
     /// Sets the hook state to `to`, for those of the partitions that are in state `from`.
@@ -276,6 +318,35 @@ mod tests {
         assert!(!state.cancel_rebalance());
         assert!(matches!(state.permission, RevokePermission::Granted(_)));
         assert_eq!(state.next_hook_event(), None);
+    }
+
+    #[test]
+    fn a_hook_is_given_up_only_after_many_cancellations_and_some_time() {
+        for (cancellations, elapsed, is_given_up) in [
+            (MAX_CANCELLED_HOOKS, MAX_CANCELLED_HOOK_TIME, true),
+            (1000, MAX_CANCELLED_HOOK_TIME / 2, false),
+            (1, MAX_CANCELLED_HOOK_TIME * 100, false),
+        ] {
+            let partition = TopicPartition::new("t", 0);
+            let mut state = State::default();
+            state.subscription = Subscription::Topics(BTreeSet::from(["t".to_owned()]));
+            state.assign([partition.clone()]);
+            state.begin_poll(true);
+            state.permission = RevokePermission::Requested(BTreeSet::from([partition.clone()]));
+            let start = Instant::now();
+            for _ in 0..cancellations {
+                assert!(state.next_hook_event().is_some() && state.begin_hook(start));
+            }
+
+            assert_eq!(state.begin_hook(start + elapsed), !is_given_up);
+            assert_eq!(state.permission.take_granted().is_some(), is_given_up);
+            let expected = if is_given_up {
+                RebalanceEvent::Lost(vec![partition])
+            } else {
+                RebalanceEvent::Revoked(vec![partition])
+            };
+            assert_eq!(state.next_hook_event(), Some(expected));
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::fetched::ReadOptions;
 use super::seek_target::SeekTarget;
 use crate::admin::IsolationLevel;
 use crate::cluster::AutoCreate;
-use crate::config::{ClientConfig, ConfigError};
+use crate::config::{ClientConfig, ClientKind, ConfigError};
 
 /// The reset policy for a missing or out-of-range position (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +72,8 @@ pub(super) struct Settings {
     pub(super) exclude_internal_topics: bool,
     /// `None` disables automatic commits.
     pub(super) auto_commit_interval: Option<Duration>,
+    /// Whether `enable.auto.offset.store` is false.
+    pub(super) commits_stored_offsets: bool,
     pub(super) reading: ReadOptions,
     pub(super) fetch_max_bytes: i32,
     pub(super) fetch_max_wait: Duration,
@@ -89,6 +91,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(config: &ClientConfig) -> Result<Settings, ConsumerError> {
+        config.require_kind(ClientKind::Consumer)?;
         let given = |key: &str| config.string(key).map(str::to_owned);
 
         let group_id = given("group.id");
@@ -122,6 +125,7 @@ impl Settings {
         Ok(Settings {
             auto_commit_interval: (auto_commit && group_id.is_some())
                 .then(|| config.millis("auto.commit.interval.ms")),
+            commits_stored_offsets: !config.boolean("enable.auto.offset.store"),
             group_id,
             group_instance_id: given("group.instance.id"),
             by_consumer_protocol,

@@ -19,7 +19,7 @@ use super::commits::{Position, Positions};
 use super::fetched::{CompletedFetch, RecordVisitor};
 use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
-use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata};
+use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
 use crate::metadata::Metadata;
 use crate::retry::RetryTimer;
 
@@ -105,9 +105,17 @@ pub(super) struct PartitionState {
     pub(super) hook_state: HookState,
     /// Whether a caller requested the position, which is otherwise resolved only for fetching.
     pub(super) position_wanted: bool,
-    /// Whether an offset lookup or validation is in flight. Also set once a missing offset without
-    /// a reset policy is reported, so that it is not reported again.
+    /// Whether an offset lookup or validation is in flight. Also set for a missing offset without
+    /// a reset policy, which only a seek can resolve.
     pub(super) lookup_in_flight: bool,
+    /// Why the partition cannot be read. A missing offset has an empty list of partitions here.
+    pub(super) error: Option<ConsumerError>,
+    /// Whether no call has returned `error` since it last occurred.
+    pub(super) is_error_new: bool,
+    /// The offset to commit with `enable.auto.offset.store=false`.
+    pub(super) stored: Option<OffsetAndMetadata>,
+    /// The stored or committed offset. Storing a lower one would move the group back.
+    pub(super) min_stored_offset: i64,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
     pub(super) retry_timer: RetryTimer,
@@ -137,6 +145,10 @@ impl PartitionState {
             hook_state: HookState::Done,
             position_wanted: false,
             lookup_in_flight: false,
+            error: None,
+            is_error_new: false,
+            stored: None,
+            min_stored_offset: 0,
             retry_at: None,
             failures: 0,
             retry_timer: RetryTimer::default(),
@@ -193,7 +205,19 @@ impl PartitionState {
         self.failures = self.failures.saturating_add(1);
     }
 
+    pub(super) fn store(&mut self, next: OffsetAndMetadata) {
+        self.min_stored_offset = next.offset;
+        self.stored = Some(next);
+    }
+
+    /// Records an error for the caller, who must be woken afterwards.
+    pub(super) fn fail(&mut self, error: ConsumerError) {
+        self.error = Some(error);
+        self.is_error_new = true;
+    }
+
     pub(super) fn succeeded(&mut self) {
+        self.error = None;
         self.retry_at = None;
         self.failures = 0;
         self.retry_timer.reset();
@@ -252,13 +276,25 @@ pub(super) struct State {
     next_serial: u64,
     /// The fetched responses that the caller has not finished reading.
     buffer: VecDeque<CompletedFetch>,
-    /// The errors for the next polls to return.
-    pub(super) errors: VecDeque<ConsumerError>,
+    /// The error for the next poll, if it concerns no single partition.
+    pub(super) error: Option<ConsumerError>,
+    /// The error of all further calls.
+    pub(super) fatal_error: Option<ConsumerError>,
+    /// The earliest time at which a waiting poll returns a lasting error again.
+    pub(super) repeat_error_at: Option<Instant>,
+    /// Whether commits send the stored offsets instead of the positions.
+    commits_stored_offsets: bool,
+    /// Whether a commit has to warn that it only sends stored offsets, and none was ever stored.
+    pub(super) should_explain_store: bool,
     /// The number of polls in progress.
     pub(super) polls: u32,
     pub(super) last_poll: Option<Instant>,
     /// Whether the last poll had a rebalance hook.
     pub(super) has_hook: bool,
+    /// When the first of the hook calls that have not returned began, and how many there are.
+    pub(super) unfinished_hooks: Option<(Instant, u32)>,
+    /// The event that the last poll returned. The next poll marks it as handled.
+    pub(super) returned_event: Option<RebalanceEvent>,
     /// The partitions whose loss the hook has yet to handle.
     pub(super) lost: Vec<TopicPartition>,
     /// The hook's progress on the last rebalance's `Assigned` event; `None` if none is pending.
@@ -284,6 +320,14 @@ pub(super) struct State {
 }
 
 impl State {
+    pub(super) fn new(commits_stored_offsets: bool) -> State {
+        State {
+            commits_stored_offsets,
+            should_explain_store: commits_stored_offsets,
+            ..State::default()
+        }
+    }
+
     pub(super) fn assigned(&self) -> &BTreeMap<TopicPartition, PartitionState> {
         &self.assigned
     }
@@ -455,7 +499,7 @@ impl State {
         self.restart(partition, need, -1, None)
     }
 
-    /// Gives a partition a new position and serial, and drops its buffered records.
+    /// Gives a partition a new position and serial, and drops its buffered records and its error.
     fn restart(
         &mut self,
         partition: &TopicPartition,
@@ -473,6 +517,9 @@ impl State {
             offset,
             offset_epoch: epoch,
             fetch_offset: offset,
+            // After a seek back, the records from the new position on have to be processed again.
+            stored: assigned.stored.take().filter(|it| it.offset <= offset),
+            min_stored_offset: assigned.min_stored_offset.min(offset).max(0),
             paused: assigned.paused,
             revoking: assigned.revoking,
             hook_state: assigned.hook_state,
@@ -484,26 +531,6 @@ impl State {
 
         self.drop_stale();
         true
-    }
-
-    /// Takes the oldest error that still applies. A missing-offset error raised between `assign`
-    /// and `seek` is obsolete.
-    pub(super) fn next_error(&mut self) -> Option<ConsumerError> {
-        loop {
-            let mut partitions = match self.errors.pop_front()? {
-                ConsumerError::NoOffsetForPartition(partitions) => partitions,
-                error => return Some(error),
-            };
-
-            partitions.retain(|partition| {
-                self.assigned
-                    .get(partition)
-                    .is_some_and(|assigned| assigned.need == FetchPrerequisite::Policy)
-            });
-            if !partitions.is_empty() {
-                return Some(ConsumerError::NoOffsetForPartition(partitions));
-            }
-        }
     }
 
     /// Adds a response to the buffer, and moves the partition's fetch offset past it.
@@ -546,7 +573,11 @@ impl State {
         enough: usize,
         mut step: impl FnMut(&mut CompletedFetch) -> Result<Option<usize>, BatchError>,
     ) -> Result<usize, ConsumerError> {
-        if let Some(error) = self.next_error() {
+        // The poll returns the fatal error, as a lasting one.
+        if self.fatal_error.is_some() {
+            return Ok(0);
+        }
+        if let Some(error) = self.take_new_error() {
             return Err(error);
         }
 
@@ -599,11 +630,14 @@ impl State {
             let (offset, epoch) = fetched.position();
             assigned.offset = offset;
             assigned.offset_epoch = epoch.or(assigned.offset_epoch);
-            if failure.is_some() {
+            if let Some(error) = failure.take() {
                 let partition = fetched.partition.clone();
                 let epoch = assigned.offset_epoch;
                 // Every poll refetches the corrupt batch until the caller seeks past it.
                 self.seek(&partition, offset, epoch);
+                if let Some(assigned) = self.assigned.get_mut(&partition) {
+                    assigned.fail(error);
+                }
                 break;
             }
 
@@ -619,21 +653,22 @@ impl State {
             self.buffer.push_front(fetched);
         }
 
-        match failure {
-            Some(error) if count == 0 => Err(error),
-            Some(error) => {
-                self.errors.push_back(error);
-                Ok(count)
-            }
-            None => Ok(count),
+        match count {
+            0 => self.take_new_error().map_or(Ok(0), Err),
+            count => Ok(count),
         }
     }
 
-    /// Returns the positions that are known, to be committed.
+    /// Returns the offsets to commit: the known positions, or the stored offsets.
     pub(super) fn positions(&self) -> Positions {
         let known = self.assigned.iter().filter_map(|(partition, assigned)| {
+            let offset = if self.commits_stored_offsets {
+                assigned.stored.clone()
+            } else {
+                assigned.position()
+            };
             let position = Position {
-                offset: assigned.position()?,
+                offset: offset?,
                 topic_id: assigned.topic_id,
             };
             Some((partition.clone(), position))

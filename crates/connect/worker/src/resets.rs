@@ -138,8 +138,7 @@ impl OffsetResets {
         Ok(())
     }
 
-    /// Returns a partition's position, if known. The call may surface an error for any partition,
-    /// which must be handled here because a missing offset is reported only once.
+    /// Returns a partition's position, if known. A missing offset is reset.
     pub(super) fn position(
         &mut self,
         consumer: &Consumer,

@@ -32,7 +32,7 @@ use super::poll_limit::PollLimit;
 use super::resets::ResetPolicy;
 use super::response_topics::ResponseTopics;
 use super::run::{JobContext, RunHistory};
-use super::sink_member::Member;
+use super::sink_member::{Member, is_partition_gone};
 use super::stages::Stages;
 use super::status::{RunState, TaskId};
 
@@ -363,7 +363,8 @@ impl Sink<'_> {
             let partition = partition_of(first);
             if !self.member.taken.contains(&partition) {
                 match self.consumer.seek(&partition, first.offset) {
-                    Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                    Ok(()) => {}
+                    Err(error) if is_partition_gone(self.consumer, &error) => {}
                     Err(error) => {
                         return Err(ConnectError::failed(format!(
                             "cannot seek back in {partition}: {error}"

@@ -116,6 +116,8 @@ struct DeferRebalance;
 impl RebalanceHook for DeferRebalance {
     type Error = ConsumerError;
 
+    const DEFERS: bool = true;
+
     async fn on_partitions_revoked(
         &mut self,
         _: &Consumer,
@@ -316,7 +318,7 @@ impl<'a> Member<'a> {
             };
             match beginning {
                 Some(Ok(offset)) => _ = found.insert(partition, offset),
-                Some(Err(ConsumerError::NotAssigned(_))) => {}
+                Some(Err(error)) if is_partition_gone(consumer, &error) => {}
                 Some(Err(error)) => {
                     return Err(ConnectError::failed(format!(
                         "cannot read the topics: {error}"
@@ -426,7 +428,8 @@ impl<'a> Member<'a> {
     async fn rewind_to_confirmed(&mut self, consumer: &Consumer) -> Result<()> {
         for (partition, offset) in &self.confirmed {
             match consumer.seek(partition, *offset) {
-                Ok(()) | Err(ConsumerError::NotAssigned(_)) => {}
+                Ok(()) => {}
+                Err(error) if is_partition_gone(consumer, &error) => {}
                 Err(error) => {
                     return Err(ConnectError::failed(format!(
                         "cannot seek back in {partition}: {error}"
@@ -544,6 +547,12 @@ impl<'a> Member<'a> {
         self.is_healthy = true;
         Ok(())
     }
+}
+
+/// Returns whether a call failed because the task no longer has the partition. A fatal error is
+/// left to the next poll, which tells the task of the loss and recognizes a fenced member.
+pub(super) fn is_partition_gone(consumer: &Consumer, error: &ConsumerError) -> bool {
+    matches!(error, ConsumerError::NotAssigned(_)) || consumer.is_fatal(error)
 }
 
 fn pause(consumer: &Consumer, partitions: &[TopicPartition]) {

@@ -90,7 +90,6 @@ impl Driver {
         }
 
         let shared = Arc::clone(&self.shared);
-        let mut errors = Vec::new();
         // Publish all partitions of a response atomically, under one lock.
         let mut state = shared.state();
         let now = Instant::now();
@@ -100,19 +99,20 @@ impl Driver {
             if let Some(assigned) = state.current(&asked.partition, asked.serial) {
                 let is_confirmed = data.as_ref().is_none_or(|data| data.error_code == 0);
                 assigned.answered_at = is_confirmed.then_some(now);
+                if is_confirmed {
+                    assigned.error = None;
+                }
             }
 
             if let Some(data) = data
                 && let Err(error) = handle_partition(&shared, &mut state, &asked, data)
+                && let Some(assigned) = state.current(&asked.partition, asked.serial)
             {
-                errors.push(error);
+                assigned.fail(error);
             }
         }
         drop(state);
 
-        for error in errors {
-            shared.fail(error);
-        }
         shared.ready.notify_waiters();
     }
 

@@ -128,8 +128,8 @@ struct RequestPlan {
     fetches: BTreeMap<i32, Vec<PartitionRequest>>,
     /// Brokers that get no fetch until the caller has consumed their buffered responses.
     full: HashSet<i32>,
-    /// Partitions without an offset for which there is no reset policy.
-    without_offset: Vec<TopicPartition>,
+    /// Whether a partition has just failed, because it has no offset and no reset policy.
+    has_failure: bool,
     /// The earliest time at which a delayed partition is due.
     next: Option<Instant>,
 }
@@ -229,9 +229,8 @@ impl Driver {
         let now = Instant::now();
         let (plan, subscription) = self.plan_requests(now);
         self.metadata_is_outdated = plan.is_outdated;
-        if !plan.without_offset.is_empty() {
-            self.shared
-                .fail(ConsumerError::NoOffsetForPartition(plan.without_offset));
+        if plan.has_failure {
+            self.shared.ready.notify_waiters();
         }
 
         let max_age = self.shared.settings.metadata_max_age;
@@ -645,8 +644,9 @@ impl RequestPlan {
 
         if assigned.need == FetchPrerequisite::Policy {
             let Some(target) = settings.auto_offset_reset.seek_target(&*shared.clock) else {
-                self.without_offset.push(partition.clone());
-                // Report the error only once; a seek or a new assignment clears the flag.
+                assigned.fail(ConsumerError::NoOffsetForPartition(Vec::new()));
+                self.has_failure = true;
+                // Only a seek or a new assignment clears the flag.
                 assigned.lookup_in_flight = true;
                 return;
             };

@@ -33,7 +33,6 @@ impl Driver {
         }
 
         let shared = Arc::clone(&self.shared);
-        let mut failure = None;
         let mut state = shared.state();
         for asked in asked {
             let Some(assigned) = state.current(&asked.partition, asked.serial) else {
@@ -53,6 +52,7 @@ impl Driver {
                             assigned.offset = offset.offset;
                             assigned.fetch_offset = offset.offset;
                             assigned.offset_epoch = offset.leader_epoch;
+                            assigned.min_stored_offset = offset.offset;
                         }
                         None => assigned.need = FetchPrerequisite::Policy,
                     }
@@ -61,16 +61,13 @@ impl Driver {
                     let pause = shared.cluster.backoff().pause(assigned.failures);
                     assigned.back_off(pause);
                     if !error.recovery().is_retriable() {
-                        failure = Some(error.clone());
+                        assigned.fail(error.clone().into());
                     }
                 }
             }
         }
         drop(state);
 
-        if let Some(error) = failure {
-            shared.fail(error.into());
-        }
         shared.ready.notify_waiters();
     }
 
@@ -81,7 +78,6 @@ impl Driver {
         result: Result<seek_target::ResolvedOffsets, ClientError>,
     ) {
         let shared = Arc::clone(&self.shared);
-        let mut failure = None;
         let mut stale_topics = BTreeSet::new();
         let mut state = shared.state();
         for asked in asked {
@@ -121,7 +117,7 @@ impl Driver {
                     stale_topics.insert(asked.partition.topic.clone());
                 }
                 Recovery::Fatal if !error.is(ErrorCode::UnknownServerError) => {
-                    failure = Some(error)
+                    assigned.fail(error.into())
                 }
                 Recovery::Fatal | Recovery::Retry | Recovery::FindCoordinator => {}
             }
@@ -130,9 +126,6 @@ impl Driver {
 
         for topic in stale_topics {
             shared.cluster.expire_topic(&topic);
-        }
-        if let Some(error) = failure {
-            shared.fail(error.into());
         }
         shared.ready.notify_waiters();
     }
@@ -146,7 +139,6 @@ impl Driver {
     ) {
         let shared = Arc::clone(&self.shared);
         let mut ends = BTreeMap::new();
-        let mut failure = None;
         let error = match result {
             // The leader does not support this request, so skip validation.
             Ok(None) => None,
@@ -198,7 +190,7 @@ impl Driver {
                     stale_topics.insert(asked.partition.topic.clone());
                 }
                 if !recovery(code).is_retriable() && code != ErrorCode::UnknownServerError {
-                    failure = Some(ConsumerError::Client(code.into()));
+                    assigned.fail(ConsumerError::Client(code.into()));
                 }
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
                 continue;
@@ -220,7 +212,7 @@ impl Driver {
             );
             let end_offset = (!undefined).then_some(end.end_offset);
             if shared.settings.auto_offset_reset == OffsetReset::None {
-                failure = Some(ConsumerError::LogTruncation {
+                assigned.fail(ConsumerError::LogTruncation {
                     partition: asked.partition.clone(),
                     offset: asked.offset,
                     end_offset,
@@ -236,9 +228,6 @@ impl Driver {
 
         for topic in stale_topics {
             shared.cluster.expire_topic(&topic);
-        }
-        if let Some(error) = failure {
-            shared.fail(error);
         }
         shared.ready.notify_waiters();
     }

@@ -193,7 +193,7 @@ impl HeartbeatProtocol for Membership {
     fn on_fatal(&mut self, error: ClientError) {
         tracing::error!(%error, "this consumer cannot be a member of the group");
         self.on_lost();
-        self.on_error(error);
+        self.shared.fail_for_good(error.into());
     }
 
     fn debug(message: &str, error: Option<&ClientError>) {

@@ -1,0 +1,48 @@
+//! Lets the caller choose the offsets that commits send, as librdkafka's offset store does.
+
+use ottla_wire::common::topic_partition::TopicPartition;
+
+use super::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata};
+use crate::config::ConfigError;
+
+impl Consumer {
+    /// Declares that all of the partition's records before `next` are processed. This needs
+    /// `enable.auto.offset.store=false`. All commits then send the stored offsets instead of the
+    /// positions, and automatic commits continue between polls.
+    ///
+    /// Fails with [`ConsumerError::NotAssigned`] if the partition has gone to another member.
+    /// Ignores an offset that is behind the stored or committed one, or ahead of the position,
+    /// because it comes from work that began before a rebalance or a seek.
+    pub fn store_offset(
+        &self,
+        partition: &TopicPartition,
+        next: impl Into<OffsetAndMetadata>,
+    ) -> Result<(), ConsumerError> {
+        const KEY: &str = "enable.auto.offset.store";
+        if !self.shared.settings.commits_stored_offsets {
+            return Err(ConfigError::rule(KEY, format!("store_offset needs {KEY}=false")).into());
+        }
+
+        let next = next.into();
+        let mut state = self.shared.state();
+        state.check_usable()?;
+        state.should_explain_store = false;
+        let assigned = state
+            .partition_mut(partition)
+            .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
+
+        // An unknown position is -1, so it accepts no offset.
+        if (assigned.min_stored_offset..=assigned.offset).contains(&next.offset) {
+            assigned.store(next);
+        }
+        Ok(())
+    }
+
+    /// Calls [`Consumer::store_offset`] with the offset after this record. All earlier records of
+    /// its partition must be processed too.
+    pub fn store_offset_from_record(&self, record: &ConsumerRecord) -> Result<(), ConsumerError> {
+        let mut next = OffsetAndMetadata::from(record.offset.saturating_add(1));
+        next.leader_epoch = record.leader_epoch;
+        self.store_offset(&TopicPartition::new(&*record.topic, record.partition), next)
+    }
+}
