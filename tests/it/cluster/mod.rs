@@ -1,6 +1,7 @@
 //! Tests of three-node clusters, using real processes on loopback.
 
 mod balancer;
+mod concurrent_service;
 mod coordinators;
 mod copy;
 mod damage;
