@@ -466,6 +466,24 @@ fn a_task_with_rejected_credentials_restarts_when_its_secret_changes() {
 }
 
 #[test]
+fn a_refused_login_is_tried_again_without_a_change() {
+    let harness = Harness::new(&[]);
+    harness.script().judge = Some(Box::new(|_| {
+        Err(ConnectError::failed("denied").with_slow_restart())
+    }));
+    harness.broker.produce("in", &["a"]);
+    harness.create(json!({"topics": "in"}));
+    let trace = harness.trace();
+    assert!(
+        trace.contains("it restarts by itself in ") && trace.contains(" ms, at 2"),
+        "{trace}"
+    );
+
+    harness.script().judge = None;
+    wait_for_commit(&harness, 1);
+}
+
+#[test]
 fn records_are_redelivered_after_a_failed_commit() {
     let harness = Harness::new(&[("errors.restart.enable", "false")]);
     harness.script().failing_commits = 2;

@@ -177,7 +177,7 @@ def logins(rig):
     config = rig.config("guarded", 1, dead_letters("guarded"))
     rig.worker.put("guarded", config | {"aws.secret.access.key": "wr0ng"})
     rig.expect_failure("guarded", "SignatureDoesNotMatch")
-    rig.expect_failure("guarded", "does not restart by itself")
+    rig.expect_failure("guarded", "it restarts by itself")
     rig.worker.put("guarded", config | {"s3.bucket.name": "missing"})
     rig.expect_failure("guarded", "NoSuchBucket")
     rig.worker.put(

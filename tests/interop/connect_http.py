@@ -196,7 +196,7 @@ def logins(rig):
         rig.expect_failure(
             "basic", "401 Unauthorized; check connection.user and connection.password"
         )
-        rig.expect_failure("basic", "does not restart by itself")
+        rig.expect_failure("basic", "it restarts by itself")
         rig.worker.put("basic", keys | {"connection.password": "s3cret"})
         rig.expect(bodies(got), ["a"])
         rig.worker.delete("basic")

@@ -11,6 +11,7 @@ use ottla_cli::output::{
 };
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
+use ottla_connect_rest::next_attempt;
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
@@ -55,6 +56,12 @@ impl Connector {
 
     fn state(&self) -> &'static str {
         state_of(&self.status)
+    }
+
+    fn next_attempt(&self) -> Option<&str> {
+        self.parts()
+            .filter_map(|part| next_attempt(part["trace"].as_str()?))
+            .min()
     }
 
     /// Returns the error of an ongoing failure, or else the most recent error.
@@ -183,7 +190,8 @@ pub(crate) async fn run(
         let row = |it: &Connector| {
             json!({"name": it.name(), "type": it.info["type"], "state": it.state(), "lag": lags.get(it.name()),
                    "last_error": it.last_error(), "connector": it.status["connector"], "tasks": it.tasks(),
-                   "snapshots": snapshots::snapshots_of(&it.status), "progress": it.progress})
+                   "snapshots": snapshots::snapshots_of(&it.status), "progress": it.progress,
+                   "next_attempt": it.next_attempt()})
         };
         print_json(session, &connectors.iter().map(row).collect::<Value>())?;
     } else if connectors.is_empty() {
@@ -205,6 +213,12 @@ pub(crate) async fn run(
             progress_table(&connectors).print(session)?;
         }
         show_ledgers(session, &connectors, !names.is_empty())?;
+        for it in &connectors {
+            if let Some(time) = it.next_attempt() {
+                let name = it.name();
+                session.warn(format_args!("'{name}' restarts by itself at {time}"));
+            }
+        }
     }
     Ok(Exit::SUCCESS)
 }

@@ -10,6 +10,8 @@ pub mod stored_secrets;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub const DEFAULT_PORT: u16 = 8083;
+/// Begins the last line of a trace if the worker has scheduled a restart.
+pub const RESTART_PREFIX: &str = "it restarts by itself in ";
 
 /// Whether and how a connector config would run natively.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,4 +31,10 @@ const URL_RESERVED_CHARS: &AsciiSet = &NON_ALPHANUMERIC
 
 pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, URL_RESERVED_CHARS).to_string()
+}
+
+/// Returns the time in UTC at which a failed connector or task restarts, given its trace.
+pub fn next_attempt(trace: &str) -> Option<&str> {
+    let schedule = trace.lines().last()?.strip_prefix(RESTART_PREFIX)?;
+    Some(schedule.split_once(", at ")?.1)
 }

@@ -13,6 +13,7 @@ use ottla_connect_core::config::{Mode, WorkerConfig, client_config};
 use ottla_connect_core::plugins::Plugins;
 use ottla_connect_core::storage::State;
 use ottla_connect_rest::bodies::NewConnector;
+use ottla_connect_rest::next_attempt;
 use ottla_service::colocated::child::FAILED_CONNECTORS;
 use ottla_service::endpoint::Pending;
 use ottla_service::logins::Users;
@@ -190,10 +191,16 @@ impl Server {
             loop {
                 let mut failed = Vec::new();
                 for info in backend.herder.known_statuses() {
-                    let mut parts = info.tasks.iter().map(|it| &it.1).chain([&info.connector]);
-                    if parts.any(|part| part.state == State::Failed) {
-                        failed.push(info.name.clone());
-                    }
+                    let parts = info.tasks.iter().map(|it| &it.1).chain([&info.connector]);
+                    // A part that needs a manual restart has no time, and so comes first.
+                    let earliest = parts
+                        .filter(|part| part.state == State::Failed)
+                        .map(|part| next_attempt(part.trace.as_deref()?))
+                        .min();
+                    failed.extend(earliest.map(|time| match time {
+                        Some(time) => format!("{} (next attempt at {time})", info.name),
+                        None => info.name.clone(),
+                    }));
                 }
 
                 if let Some(java) = &backend.java

@@ -9,8 +9,13 @@ use ottla_wire::internal::Backoff;
 use super::run::{JobContext, RunHistory};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-/// Multiplies the maximum backoff for a source that writes duplicates on each restart.
-const DUPLICATE_BACKOFF_FACTOR: u32 = 60;
+const INITIAL_SLOW_BACKOFF: Duration = Duration::from_secs(30);
+/// Multiplies the maximum backoff after an error that is likely to last, and for a source that
+/// writes duplicates on each restart.
+const SLOW_BACKOFF_FACTOR: u32 = 60;
+/// Multiplies the length of a run that resets the slow backoff. A sink can spend ten minutes on its
+/// retries before it fails again.
+const SLOW_RESET_FACTOR: u32 = 15;
 pub(super) const PERMANENT_ERROR_HINT: &str = "it does not restart by itself, because waiting cannot fix this; change its config or its secret, or restart it";
 
 pub(super) struct RestartPolicy {
@@ -18,6 +23,7 @@ pub(super) struct RestartPolicy {
     max_delay: Duration,
     /// The failures since the last long run.
     failures: u32,
+    slow_failures: u32,
 }
 
 impl RestartPolicy {
@@ -47,6 +53,7 @@ impl RestartPolicy {
                 .unwrap_or(worker.boolean(enable)),
             max_delay: own_delay.unwrap_or(worker.millis(delay)),
             failures: 0,
+            slow_failures: 0,
         }
     }
 
@@ -75,16 +82,24 @@ impl RestartPolicy {
         if error.is_permanent() {
             return Err(PERMANENT_ERROR_HINT);
         }
+
         if lasted > self.max_delay && !history.repeats_records {
             self.failures = 0;
         }
-        Ok(
-            self.capped_backoff(self.max_delay.saturating_mul(if history.repeats_records {
-                DUPLICATE_BACKOFF_FACTOR
-            } else {
-                1
-            })),
-        )
+        if lasted / SLOW_RESET_FACTOR > self.max_delay && !history.repeats_records {
+            self.slow_failures = 0;
+        }
+
+        let longest = self.max_delay.saturating_mul(SLOW_BACKOFF_FACTOR);
+        Ok(if error.restarts_slowly() {
+            let first = INITIAL_SLOW_BACKOFF.min(self.max_delay);
+            self.slow_failures = self.slow_failures.saturating_add(1);
+            Backoff::new(first, longest).exact(self.slow_failures - 1)
+        } else if history.repeats_records {
+            self.capped_backoff(longest)
+        } else {
+            self.pause()
+        })
     }
 
     /// Returns the backoff for a retry that writes no duplicates.
@@ -110,8 +125,9 @@ mod tests {
     fn delays(history: &RunHistory, error: &ConnectError, runs: &[u64]) -> Vec<Option<u64>> {
         let mut restarts = RestartPolicy {
             is_enabled: true,
-            max_delay: Duration::from_secs(5),
+            max_delay: Duration::from_secs(60),
             failures: 0,
+            slow_failures: 0,
         };
         runs.iter()
             .map(|seconds| {
@@ -129,10 +145,23 @@ mod tests {
             delays(
                 &RunHistory::default(),
                 &ConnectError::failed(""),
-                &[0, 0, 0, 0, 6, 0]
+                &[0, 0, 0, 0, 0, 0, 0, 61, 0]
             ),
-            [1, 2, 4, 5, 1, 2].map(Some)
+            [1, 2, 4, 8, 16, 32, 60, 1, 2].map(Some)
         );
+    }
+
+    #[test]
+    fn a_refused_login_is_tried_again_slowly_unless_it_locks_the_user() {
+        let history = RunHistory::default();
+        let refusal = ConnectError::config("")
+            .with_slow_restart()
+            .context("login");
+        assert_eq!(
+            delays(&history, &refusal, &[0, 0, 640, 0, 0, 0, 0, 0, 0, 901]),
+            [30, 60, 120, 240, 480, 960, 1920, 3600, 3600, 30].map(Some)
+        );
+        assert_eq!(delays(&history, &refusal.permanent(), &[0]), [None]);
     }
 
     #[test]
@@ -142,8 +171,8 @@ mod tests {
             ..RunHistory::default()
         };
         assert_eq!(
-            delays(&history, &ConnectError::failed(""), &[6; 5]),
-            [1, 2, 4, 8, 16].map(Some)
+            delays(&history, &ConnectError::failed(""), &[61; 8]),
+            [1, 2, 4, 8, 16, 32, 64, 128].map(Some)
         );
         assert_eq!(delays(&history, &ConnectError::data(""), &[0]), [None]);
     }

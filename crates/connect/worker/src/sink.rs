@@ -714,10 +714,12 @@ impl Sink<'_> {
         } else if is_new {
             self.history.bad_records.push(origin);
         }
-        // The destination may accept the record later, but a converter or transform will not.
+        // A converter or transform rarely accepts the record later, unlike the destination.
         Ok(refusal.map(|error| {
-            if failure.stage != TASK_PUT || failure.error.is_permanent() {
+            if failure.error.is_permanent() {
                 error.permanent()
+            } else if failure.stage != TASK_PUT || failure.error.restarts_slowly() {
+                error.with_slow_restart()
             } else {
                 error
             }

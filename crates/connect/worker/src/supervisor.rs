@@ -2,12 +2,17 @@
 //!
 //! Differs: in Java, a failed connector or task stays failed until a user restarts it.
 
+use std::future::pending;
+use std::time::Duration;
+
+use jiff::Timestamp;
 use ottla_connect_api::Result;
 use ottla_connect_api::internal::Factory;
 use ottla_connect_core::config::ResolvedConfig;
 use ottla_connect_core::plugins::catch_panic;
+use ottla_connect_rest::RESTART_PREFIX;
 use ottla_connect_rest::bodies::TargetState;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::admit;
 use super::control::Command;
@@ -41,38 +46,54 @@ pub(super) async fn supervise(run: JobContext) {
             none => none.insert(RestartPolicy::new(&run).await),
         };
         let next = restarts.after(&error, &history, began.elapsed());
-        run.reporter.fail(
-            &error,
-            &next.map_or_else(str::to_owned, |delay| {
-                format!("it restarts by itself in {} ms", delay.as_millis())
-            }),
-        );
-        let mut order = run.control.order();
-        if let Ok(delay) = next {
-            let _ = timeout(delay, run.control.wait_for_change(order)).await;
-            continue;
-        }
-        // Users must be able to stop a failed connector, because only then can they change offsets.
-        while let Command::SetState(target) = order
-            && (target != TargetState::Stopped || matches!(run.reporter.subject, JobId::Task(_)))
-        {
-            match timeout(restarts.pause(), run.control.wait_for_change(order)).await {
-                Ok(changed) => order = changed,
-                Err(_)
-                    if next == Err(PERMANENT_ERROR_HINT)
-                        && secrets_fingerprint(&run)
-                            .await
-                            .is_some_and(|now| Some(now) != secrets) =>
-                {
-                    break;
-                }
-                Err(_) => {}
+        run.reporter
+            .fail(&error, &next.map_or_else(str::to_owned, describe_restart));
+
+        let needs_secret =
+            next == Err(PERMANENT_ERROR_HINT) || (next.is_ok() && error.restarts_slowly());
+        let new_secret = async {
+            if !needs_secret {
+                return pending().await;
             }
-        }
-        if matches!(order, Command::End(_)) {
-            return;
+            // Not `restarts` itself, because these pauses are not failures.
+            let mut pauses = RestartPolicy::new(&run).await;
+            loop {
+                sleep(pauses.pause()).await;
+                let now = secrets_fingerprint(&run).await;
+                if now.is_some() && now != secrets {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = new_secret => {}
+            () = wait_for_restart(&run, next.ok()) => {}
         }
     }
+}
+
+/// Waits for the delay, if there is one, or for a command that ends the failed state.
+async fn wait_for_restart(run: &JobContext, delay: Option<Duration>) {
+    let mut order = run.control.order();
+    if let (Some(delay), Command::SetState(_)) = (delay, order) {
+        let _ = timeout(delay, run.control.wait_for_change(order)).await;
+        return;
+    }
+
+    // Users must be able to stop a failed connector, because only then can they change offsets.
+    while let Command::SetState(target) = order
+        && (target != TargetState::Stopped || matches!(run.reporter.subject, JobId::Task(_)))
+    {
+        order = run.control.wait_for_change(order).await;
+    }
+}
+
+/// Returns the last line of a trace, from which `next_attempt` reads the time.
+fn describe_restart(delay: Duration) -> String {
+    let time = Timestamp::now()
+        .checked_add(delay)
+        .unwrap_or(Timestamp::MAX);
+    format!("{RESTART_PREFIX}{} ms, at {time:.0}", delay.as_millis())
 }
 
 /// Returns `None` while a secret cannot be read.

@@ -258,7 +258,7 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
             || (kind == "InvalidSignatureException" && !message.starts_with("Signature ")) =>
         {
             // "Signature expired" and "Signature not yet current" are caused by the clock.
-            reply.error(&detail, CREDENTIALS_HINT).permanent()
+            reply.error(&detail, CREDENTIALS_HINT).with_slow_restart()
         }
         // The function is being created or updated.
         409 => ConnectError::retriable(reply.describe(&detail)),

@@ -196,7 +196,7 @@ fn to_connect_error(error: Error) -> ConnectError {
                 "InvalidAccessKeyId" | "SignatureDoesNotMatch"
             ) =>
         {
-            ConnectError::failed(error.reason()).permanent()
+            ConnectError::failed(error.reason()).with_slow_restart()
         }
         (ErrorKind::Invalid, _) => ConnectError::config(error.reason()),
         _ => ConnectError::failed(error.reason()),

@@ -200,7 +200,7 @@ impl BatchTask {
                 }
                 Err(error) if error.kind() == ErrorKind::Data => batch.unfit.push(Rejection {
                     index: batch.end,
-                    error: error.permanent(),
+                    error: error.with_slow_restart(),
                 }),
                 Err(error) => return Err(error),
             }
@@ -353,12 +353,12 @@ impl BatchTask {
                 Err(_) => self.add_suspect(record),
             }
             failures += 1;
-            if failures == MAX_PROBES || error.is_permanent() {
+            if failures == MAX_PROBES || error.restarts_slowly() {
                 return Err(to_fatal(error));
             }
         }
         // Waiting for a later record repeats the request, which rejected credentials must not do.
-        if error.is_permanent() && !self.state.has_succeeded {
+        if error.restarts_slowly() && !self.state.has_succeeded {
             return Err(error);
         }
         Err(ConnectError::retriable(format!(

@@ -131,9 +131,9 @@ impl Reply {
         let message = self.describe(detail);
         match self.status.as_u16() {
             status if is_transient(status) => ConnectError::retriable(message),
-            401 => ConnectError::failed(format!("{message}; check {login}")).permanent(),
+            401 => ConnectError::failed(format!("{message}; check {login}")).with_slow_restart(),
             407 => ConnectError::failed(format!("{message}; check the proxy's user and password"))
-                .permanent(),
+                .with_slow_restart(),
             403 => ConnectError::failed(format!(
                 "{message}; check {login}, and the rights of that login"
             )),

@@ -169,7 +169,7 @@ fn failure(error: &Error, login: &str) -> ConnectError {
             return ConnectError::failed(format!(
                 "MongoDB has refused the login in {login}: {message}"
             ))
-            .permanent();
+            .with_slow_restart();
         }
         ErrorKind::Command(refusal) => format!(
             "MongoDB has refused with {} ({}): {}",

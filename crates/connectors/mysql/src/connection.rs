@@ -200,7 +200,7 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
             match server.code {
                 1045 | 1698 => {
                     ConnectError::config(format!("{message}: check the user and the password"))
-                        .permanent()
+                        .with_slow_restart()
                 }
                 1044 | 1142 | 1143 | 1227 => {
                     ConnectError::config(format!("{message}: grant the user that privilege"))

@@ -153,7 +153,7 @@ pub(crate) fn server_error(error: &ServerError) -> ConnectError {
         "NOAUTH" | "WRONGPASS" => ConnectError::config(format!(
             "{message}; check redis.username and redis.password"
         ))
-        .permanent(),
+        .with_slow_restart(),
         "MOVED" | "ASK" | "CLUSTERDOWN" => ConnectError::config(format!(
             "{message}; the sink cannot write to a Redis Cluster"
         )),

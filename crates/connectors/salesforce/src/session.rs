@@ -179,6 +179,7 @@ impl Session {
                 ])
             }
         };
+        let has_password = form.starts_with("grant_type=password&");
         let headers = HeaderMap::from_iter([(
             CONTENT_TYPE,
             HeaderValue::from_static("application/x-www-form-urlencoded"),
@@ -198,11 +199,11 @@ impl Session {
         match reply.status.as_u16() {
             200 => {}
             400 | 401 => {
-                return Err(ConnectError::config(format!(
-                    "{}; check {CREDENTIALS_HINT}",
-                    reply.describe(&detail)
-                ))
-                .permanent());
+                let message = format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail));
+                let error = ConnectError::config(message).with_slow_restart();
+                // Salesforce locks a user after a few wrong passwords.
+                let may_lock = has_password && detail.contains("authentication failure");
+                return Err(if may_lock { error.permanent() } else { error });
             }
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }

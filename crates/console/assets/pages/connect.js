@@ -160,9 +160,15 @@ function edit({ connector: { name: connector }, config }) {
   });
 }
 
+/** @type {(trace: string) => string} */
+function nextAttempt(trace) {
+  const time = Date.parse(/\nit restarts by itself in .*, at (.*)$/.exec(trace)?.[1] ?? '');
+  return time ? ` It restarts by itself at ${moment(time)}.` : '';
+}
+
 /** @type {(who: string, trace: string|null, isFailed: boolean) => import('../lib/html.js').View} */
 const traceView = (who, trace, isFailed) => trace && html`
-  ${note('problem', `${who} ${isFailed ? 'has failed' : 'has a problem'}.`, trace.split('\n')[0])}
+  ${note('problem', `${who} ${isFailed ? 'has failed' : 'has a problem'}.${nextAttempt(trace)}`, trace.split('\n')[0])}
   ${trace.trim().includes('\n') && html`<details><summary>Full stack trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
 
 /** @type {(who: string, part: api.Troubles & {state: string}) => import('../lib/html.js').View} */

@@ -28,6 +28,7 @@ pub struct ConnectError {
     kind: ErrorKind,
     message: String,
     is_permanent: bool,
+    restarts_slowly: bool,
 }
 
 impl ConnectError {
@@ -52,6 +53,7 @@ impl ConnectError {
             kind,
             message: message.to_string(),
             is_permanent: false,
+            restarts_slowly: false,
         }
     }
 
@@ -59,8 +61,8 @@ impl ConnectError {
         self.kind
     }
 
-    /// Marks an error that waiting cannot fix, such as rejected credentials. A task that fails with
-    /// it is restarted automatically only when one of its secrets changes.
+    /// Marks an error that must not be repeated, such as a rejected password that the service locks
+    /// after a few attempts. The task is restarted automatically only when a secret changes.
     pub fn permanent(self) -> ConnectError {
         ConnectError {
             is_permanent: true,
@@ -70,6 +72,20 @@ impl ConnectError {
 
     pub fn is_permanent(&self) -> bool {
         self.is_permanent
+    }
+
+    /// Marks an error that is likely to last, such as a refused login. The task is restarted after
+    /// 30 seconds and then ever less often, or as soon as a secret changes.
+    pub fn with_slow_restart(self) -> ConnectError {
+        ConnectError {
+            restarts_slowly: true,
+            ..self
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn restarts_slowly(&self) -> bool {
+        self.restarts_slowly
     }
 
     /// Prefixes the message with the operation that failed.

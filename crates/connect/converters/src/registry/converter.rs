@@ -125,7 +125,9 @@ type CodecsByMessage = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
 
 fn from_registry_error(error: &SerdesError) -> ConnectError {
     match error {
-        SerdesError::Registry { status: 401, .. } => ConnectError::failed(error).permanent(),
+        SerdesError::Registry { status: 401, .. } => {
+            ConnectError::failed(error).with_slow_restart()
+        }
         _ if error.is_retriable() => ConnectError::retriable(error),
         _ => ConnectError::failed(error),
     }

@@ -223,7 +223,7 @@ impl ObjectTask {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
             let fatal = |error: ConnectError| {
-                if error.is_permanent() {
+                if error.restarts_slowly() {
                     error
                 } else {
                     ConnectError::failed(error)
@@ -308,7 +308,7 @@ impl SinkTask for ObjectTask {
                 Err(error) if error.kind() == ErrorKind::Data => {
                     self.progress.rejections.push(Rejection {
                         index,
-                        error: error.permanent(),
+                        error: error.with_slow_restart(),
                     })
                 }
                 added => added?,

@@ -148,13 +148,17 @@ impl Endpoint {
 
     fn error(&self, reply: &Reply) -> ConnectError {
         match reply.status.as_u16() {
-            400 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())).permanent(),
+            400 | 413 | 422 => {
+                ConnectError::data(reply.describe(&reply.text())).with_slow_restart()
+            }
             409 => ConnectError::data(reply.describe(&reply.text())),
             404 | 410 | 414 if self.settings.url.depends_on_record() => {
                 ConnectError::data(reply.describe(""))
             }
             // Omit these bodies, which tend to echo the path or the credentials.
-            403 => reply.error("", self.settings.login_keys).permanent(),
+            403 => reply
+                .error("", self.settings.login_keys)
+                .with_slow_restart(),
             300..=405 => reply.error("", self.settings.login_keys),
             _ => reply.error(&reply.text(), self.settings.login_keys),
         }

@@ -93,7 +93,7 @@ impl Oauth {
                 "oauth2.client.id and oauth2.client.secret",
             );
             return Err(if matches!(reply.status.as_u16(), 400 | 403) {
-                error.permanent()
+                error.with_slow_restart()
             } else {
                 error
             });

@@ -252,7 +252,7 @@ fn strip_quoted_values(error: ConnectError) -> ConnectError {
     let message = format!("{}[hidden]{}", &message[..first], &message[last + 1..]);
     match error.kind() {
         ErrorKind::Retriable => ConnectError::retriable(message),
-        _ if error.is_permanent() => ConnectError::config(message).permanent(),
+        _ if error.restarts_slowly() => ConnectError::config(message).with_slow_restart(),
         ErrorKind::Config => ConnectError::config(message),
         _ => ConnectError::failed(message),
     }

@@ -34,7 +34,7 @@ pub(crate) fn server_error(
     }
     let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
-        _ if is_wrong_password => ConnectError::config(text).permanent(),
+        _ if is_wrong_password => ConnectError::config(text).with_slow_restart(),
         _ if is_from_pooler(&[
             "server conn crashed",
             "_timeout",
@@ -51,7 +51,7 @@ pub(crate) fn server_error(
         ("08" | "40" | "53" | "57", _) | (_, "55P03" | "55006" | "25006") => {
             ConnectError::retriable(text)
         }
-        ("28", _) => ConnectError::config(text).permanent(),
+        ("28", _) => ConnectError::config(text).with_slow_restart(),
         ("3D", _) => ConnectError::config(text),
         _ => ConnectError::failed(text),
     }

@@ -245,8 +245,13 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
         .services
         .iter()
         .filter(|it| it.state == State::Running);
-    for name in running.flat_map(|it| &it.failed).collect_set() {
-        failed.add(format_args!("{name}"));
+    // The nodes can briefly disagree about a connector's next attempt.
+    let by_name: BTreeMap<_, _> = running
+        .flat_map(|it| &it.failed)
+        .map(|text| (text.split(" (next attempt").next(), text))
+        .collect();
+    for text in by_name.values() {
+        failed.add(format_args!("{text}"));
     }
 
     let advice = "'ottla connect status' shows the error of each connector and task";
