@@ -125,34 +125,37 @@ def restarts(rig):
 
 
 def server_errors(rig):
-    """A record that gets 500 is skipped only once a later one has succeeded."""
+    """A record that gets 500 becomes a dead letter, unless too many do in a row."""
     rig.produce("odd", [(None, "a"), (None, "BAD")])
     server = Scripted(lambda it: Response(500 if b"BAD" in it.body else 200, it.body + b"!"))
     keys = {"max.retries": "1", "batch.max.size": "4", "errors.restart.enable": "false"}
     keys |= {f"reporter.{it}.topic.name": "${connector}-" + it for it in ("result", "error")}
     keys["reporter.result.topic.value.format"] = "string"
     rig.worker.run("odd", config("odd", server.url, keys, dead_letters("odd")))
-    rig.expect_log("skipped only if a later one succeeds")
-    rig.expect_committed("odd", 1)
+    rig.expect_committed("odd", 2)
     rig.produce("odd", [(None, value) for value in ("BAD too", "b", "c")])
     rig.expect_committed("odd", 5)
     assert rig.consume("odd-dead", 2) == ["BAD", "BAD too"]
     assert rig.consume("odd-result", 3) == ["a!", "b!", "c!"]
     assert json.loads(rig.consume("odd-error", 1)[0]).endswith("Server Error: BAD!")
     rig.produce("odd", [(None, "BAD")] * 60)
-    rig.expect_failure("odd", "500 Internal")
-    rig.expect_committed("odd", 5)
+    rig.expect_failure("odd", "Several records in a row")
+    rig.expect_committed("odd", 8)
+    rig.worker.put("odd", config("odd", server.url, keys, {"errors.tolerance": "all"}))
+    rig.worker.ask("POST", "/connectors/odd/tasks/0/restart")
+    rig.expect_failure("odd", "without a dead letter queue")
+    rig.expect_committed("odd", 8)
     server.stop()
 
 
 def partial_recovery(rig):
-    """After an outage, one of two backends stays down. No record is skipped."""
+    """After an outage, one of two backends stays down. No record is dropped."""
     values = [str(number) for number in range(6)]
     rig.produce("half", [(None, value) for value in values])
     is_down = iter([True] * 7 + [False, True] * 20)
     with receiver(lambda _: next(is_down) and Response(502)) as (server, got):
         keys = {"max.retries": "1"}
-        rig.worker.run("half", config("half", server.url, keys, dead_letters("half")))
+        rig.worker.put("half", config("half", server.url, keys, {"errors.tolerance": "all"}))
         rig.expect_committed("half", len(values))
         assert sorted(bodies(got)()) == values, bodies(got)()
 

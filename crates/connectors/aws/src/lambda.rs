@@ -6,7 +6,7 @@ use ottla_connect_api::{
     Properties, Result,
 };
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
-use ottla_connector_kit::bad_records::OnBadRecord;
+use ottla_connector_kit::bad_records::{OnBadRecord, has_dead_letter_queue};
 use ottla_connector_kit::batches::{
     BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses,
 };
@@ -65,7 +65,7 @@ const KEYS: &[ConfigKey] = &[
         "max.retries",
         "5",
         0,
-        "How often a call is repeated while Lambda is away or busy.",
+        "How often a call is repeated while Lambda is away or busy, or the function throws.",
     ),
     number(
         "retry.backoff.ms",
@@ -149,6 +149,7 @@ impl SinkConnector for LambdaSink {
             bytes,
             retries,
             on_error,
+            has_dead_letter_queue: has_dead_letter_queue(config),
             reports,
         };
         Ok(Box::new(BatchTask::new(
@@ -232,12 +233,14 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
             || ["Runtime.", "Sandbox.", "Extension."]
                 .iter()
                 .any(|prefix| kind.starts_with(prefix));
-        return Err(if is_of_function {
-            ConnectError::failed(message)
-        } else {
-            ConnectError::data(message)
+        if is_of_function {
+            return Err(ConnectError::failed(message).into());
         }
-        .into());
+        // A function also throws while its own backend is down.
+        return Err(SendError {
+            is_retried: true,
+            ..ConnectError::data(message).into()
+        });
     }
     if reply.status.is_success() {
         return Ok(());

@@ -40,17 +40,14 @@ impl OnBadRecord {
     /// Returns a config error if `key` makes the sink skip records although a dead letter queue is
     /// set. The worker never sees those records, so the queue would miss them.
     pub fn check_dlq_bypass(self, config: &Config, key: &str) -> Option<ConfigProblem> {
-        let has_queue = config
-            .originals()
-            .get("errors.deadletterqueue.topic.name")
-            .is_some_and(|name| !name.trim().is_empty());
-        (has_queue && matches!(self, OnBadRecord::Warn | OnBadRecord::Ignore)).then(|| {
-            problem(
-                key,
-                "the records that it skips reach the dead letter queue only with \
+        (has_dead_letter_queue(config) && matches!(self, OnBadRecord::Warn | OnBadRecord::Ignore))
+            .then(|| {
+                problem(
+                    key,
+                    "the records that it skips reach the dead letter queue only with \
                  errors.tolerance=all",
-            )
-        })
+                )
+            })
     }
 
     /// Applies the policy to the record at `index`. Returns any rejection for the worker.
@@ -83,6 +80,13 @@ impl OnBadRecord {
         );
         None
     }
+}
+
+pub fn has_dead_letter_queue(config: &Config) -> bool {
+    config
+        .originals()
+        .get("errors.deadletterqueue.topic.name")
+        .is_some_and(|name| !name.trim().is_empty())
 }
 
 pub fn describe_record(record: &SinkRecord) -> String {

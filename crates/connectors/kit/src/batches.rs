@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_connect_api::internal::{Discrepancy, SinkResponse};
+use ottla_connect_api::internal::SinkResponse;
 use ottla_connect_api::{
-    Bytes, Config, ConnectError, Context, ErrorKind, Origin, PutProgress, Rejection, Result,
-    SinkRecord, SinkTask, TopicPartition,
+    Bytes, Config, ConnectError, Context, ErrorKind, PutProgress, Rejection, Result, SinkRecord,
+    SinkTask,
 };
 use tokio::time::Instant;
 
@@ -18,8 +18,10 @@ use crate::retries::Retries;
 
 /// After this time, `put` returns to the worker, which commits and can stop or rebalance.
 const TIME_SLICE: Duration = Duration::from_secs(1);
-/// If this many records fail after one that has exhausted its retries, the server is down.
-const MAX_PROBES: usize = 50;
+/// If more records in a row fail after their retries, the server is probably down.
+const MAX_FAILURES_IN_A_ROW: usize = 3;
+/// A reduced batch size doubles after this many successful requests.
+const SUCCESSES_PER_DOUBLING: usize = 16;
 
 pub struct BatchItem {
     /// Empty if the receiver has a single URL.
@@ -44,8 +46,10 @@ pub trait BatchDestination: Send {
 pub enum Cause {
     /// The server, the network or the config.
     Server,
+    /// The record, at least if the failure outlasts any retries.
     Record,
-    /// Either the server or a record, as with status 500.
+    /// Either the server or a record, as with status 500. That record is skipped only if a dead
+    /// letter queue keeps it.
     Unknown,
     /// Like `Unknown`, but the batch may just be too large for the server's time or memory.
     Limit,
@@ -87,6 +91,7 @@ pub struct BatchSettings {
     pub bytes: usize,
     pub retries: Retries,
     pub on_error: OnBadRecord,
+    pub has_dead_letter_queue: bool,
     pub reports: bool,
 }
 
@@ -109,15 +114,12 @@ struct State {
     retries: Option<Retries>,
     /// A stack of the sizes of the next batches, while one is bisected.
     halves: Vec<usize>,
-    /// A lower batch size, after a batch has exceeded a limit of the server.
-    reduced_size: Option<usize>,
-    /// The records that have failed for an unknown cause.
-    suspects: Vec<Origin>,
-    /// Whether a request has succeeded since then, so that a suspect that keeps failing is bad.
-    is_server_up: bool,
-    has_succeeded: bool,
-    /// The records that the server has accepted ahead of a suspect.
-    sent_ahead: Vec<Origin>,
+    /// Below the configured size after a batch has exceeded a limit of the server.
+    batch_size: usize,
+    /// The successful requests since `batch_size` last changed.
+    successes: usize,
+    /// The records that were skipped after their retries since the last successful request.
+    failures_in_a_row: usize,
 }
 
 pub struct BatchTask {
@@ -144,41 +146,28 @@ impl BatchTask {
     ) -> BatchTask {
         BatchTask {
             receiver,
+            state: State {
+                batch_size: settings.records,
+                ..State::default()
+            },
             settings,
             context,
-            state: State::default(),
         }
     }
 
     fn next_batch(&mut self, records: &[SinkRecord]) -> Result<Batch> {
-        let State {
-            progress,
-            halves,
-            reduced_size,
-            suspects,
-            sent_ahead,
-            ..
-        } = &self.state;
+        let state = &self.state;
         let (mut batch, mut bytes) = (
             Batch {
-                end: progress.done.len(),
+                end: state.progress.done.len(),
                 ..Batch::default()
             },
             0,
         );
-        let size = halves
-            .last()
-            .copied()
-            .unwrap_or(usize::MAX)
-            .min(reduced_size.unwrap_or(self.settings.records));
-        let size = if suspects.is_empty() { size } else { 1 };
+        let half = state.halves.last().unwrap_or(&usize::MAX);
+        let size = state.batch_size.min(*half);
         while let Some(record) = records.get(batch.end).filter(|_| batch.items.len() < size) {
-            let prepared = if sent_ahead.contains(&record.origin) {
-                Ok(None)
-            } else {
-                self.receiver.prepare(record)
-            };
-            match prepared {
+            match self.receiver.prepare(record) {
                 Ok(None) => {}
                 Ok(Some(item)) => {
                     bytes += item.body.as_ref().map_or(0, Vec::len) + 1;
@@ -220,37 +209,25 @@ impl BatchTask {
             mut unfit,
             end,
         } = self.next_batch(records)?;
-        let sent = if items.is_empty() {
-            Ok(Bytes::new())
-        } else {
-            self.receiver.send(&items).await
-        };
-        match sent {
-            Ok(body) => places
-                .iter()
-                .for_each(|place| self.accept(&records[*place], &body)),
-            Err(failure) => match self
-                .handle_failure(failure, items.len(), &records[places[0]..])
-                .await?
-            {
-                Some(error) => unfit.insert(
-                    0,
-                    Rejection {
-                        index: places[0],
-                        error,
-                    },
-                ),
-                None => return Ok(()),
-            },
+        if !items.is_empty() {
+            match self.receiver.send(&items).await {
+                Ok(body) => {
+                    self.count_success();
+                    for place in places {
+                        self.report(&records[place], Ok(body.clone()));
+                    }
+                }
+                Err(failure) => {
+                    let Some(error) = self.handle_failure(failure, items.len())? else {
+                        return Ok(());
+                    };
+                    let index = places[0];
+                    unfit.insert(0, Rejection { index, error });
+                }
+            }
         }
+
         let state = &mut self.state;
-        for SinkRecord { origin, .. } in &records[state.progress.done.len()..end] {
-            let is_pending = |other: &Origin| {
-                other.partition != origin.partition || other.offset > origin.offset
-            };
-            state.suspects.retain(is_pending);
-            state.sent_ahead.retain(is_pending);
-        }
         state.progress.done.resize(end, true);
         state.halves.pop();
         state.retries = None;
@@ -272,129 +249,75 @@ impl BatchTask {
         fatal.map_or(Ok(()), Err)
     }
 
-    /// Handles the failure of `count` items, the first of which is `rest[0]`. Returns an error if
-    /// that record is bad.
-    async fn handle_failure(
-        &mut self,
-        failure: SendError,
-        count: usize,
-        rest: &[SinkRecord],
-    ) -> Result<Option<ConnectError>> {
-        let (
-            SendError {
-                error,
-                cause,
-                is_retried,
-                retry_after,
-            },
-            state,
-        ) = (failure, &mut self.state);
-        let is_suspect = state.suspects.contains(&rest[0].origin);
-        // A recovering server fails some good requests, so a suspect gets its retries once it is
-        // up.
-        let was_retried = cause != Cause::Server
-            && ((is_suspect && !state.is_server_up) || (count > 1 && !state.halves.is_empty()));
-        if is_retried && !was_retried {
-            state.progress.resume_after = state
-                .retries
-                .get_or_insert(self.settings.retries)
-                .next_pause(&error, retry_after, &self.context);
+    fn count_success(&mut self) {
+        let state = &mut self.state;
+        state.failures_in_a_row = 0;
+        state.successes += 1;
+        if state.successes == SUCCESSES_PER_DOUBLING {
+            state.batch_size = self
+                .settings
+                .records
+                .min(state.batch_size.saturating_mul(2));
+            state.successes = 0;
+        }
+    }
+
+    /// Handles the failure of a request with `count` items. Returns the error of a bad record, or
+    /// `None` after it has split the batch. A `Retriable` error schedules a retry.
+    fn handle_failure(&mut self, failure: SendError, count: usize) -> Result<Option<ConnectError>> {
+        let SendError {
+            error,
+            cause,
+            is_retried,
+            retry_after,
+        } = failure;
+        let (state, settings) = (&mut self.state, &self.settings);
+        let tolerates = settings.on_error != OnBadRecord::Fail;
+        let may_reject = match cause {
+            Cause::Server => false,
+            Cause::Record => true,
+            Cause::Unknown | Cause::Limit => tolerates && settings.has_dead_letter_queue,
+        };
+
+        if count > 1 && (may_reject || cause == Cause::Limit) {
+            if cause == Cause::Limit {
+                (state.batch_size, state.successes) = (count.div_ceil(2), 0);
+                self.context.warn(&format!(
+                    "{error}; halving the batch of {count} records; lower the batch size"
+                ));
+            }
+            state.retries = None;
+            state.halves.pop();
+            state.halves.extend([count.div_ceil(2), count / 2]);
+            return Ok(None);
+        }
+        if cause == Cause::Record && !is_retried {
+            return Ok(Some(error));
+        }
+
+        // An outage looks the same, so a record gets its retries before it is rejected.
+        if is_retried || may_reject {
+            let retries = state.retries.get_or_insert(settings.retries);
+            state.progress.resume_after = retries.next_pause(&error, retry_after, &self.context);
             if state.progress.resume_after.is_some() {
                 return Err(ConnectError::retriable(error));
             }
         }
-        state.retries = None;
-        if cause == Cause::Limit {
-            // If a single record exceeds the limit, the batch size was not the cause.
-            state.reduced_size = (count > 1).then_some(count.div_ceil(2));
-        }
-        let may_skip = self.settings.on_error != OnBadRecord::Fail;
-        match cause {
-            Cause::Server => return Err(to_fatal(error)),
-            Cause::Unknown if !may_skip => return Err(to_fatal(error)),
-            _ if count > 1 => {
-                if cause == Cause::Limit {
-                    self.context.warn(&format!(
-                        "{error}; halving the batch of {count} records; lower the batch size"
-                    ));
-                }
-                state.halves.pop();
-                state.halves.extend([count.div_ceil(2), count / 2]);
-            }
-            Cause::Record => return Ok(Some(error)),
-            _ if !may_skip => return Err(to_fatal(error)),
-            _ if is_suspect && state.is_server_up => return Ok(Some(ConnectError::data(error))),
-            _ => self.probe(rest, error).await?,
-        }
-        Ok(None)
-    }
 
-    /// Sends the records after `rest[0]` singly until one succeeds, which rules out an outage.
-    async fn probe(&mut self, rest: &[SinkRecord], error: ConnectError) -> Result<()> {
-        self.state.is_server_up = false;
-        self.add_suspect(&rest[0]);
-        let mut failures = 0;
-        for record in &rest[1..] {
-            if self.state.sent_ahead.contains(&record.origin) {
-                continue;
-            }
-            let Ok(Some(item)) = self.receiver.prepare(record) else {
-                continue;
-            };
-            match self.receiver.send(&[item]).await {
-                Ok(body) => {
-                    self.accept(record, &body);
-                    self.state.sent_ahead.push(record.origin.clone());
-                    return Ok(());
-                }
-                Err(failure) if failure.cause == Cause::Server => {
-                    return Err(to_fatal(failure.error));
-                }
-                Err(_) => self.add_suspect(record),
-            }
-            failures += 1;
-            if failures == MAX_PROBES || error.restarts_slowly() {
-                return Err(to_fatal(error));
-            }
+        if !may_reject {
+            let needs_queue = tolerates && cause != Cause::Server;
+            return Err(to_fatal(if needs_queue {
+                error.context("Cannot skip a record that may be good without a dead letter queue")
+            } else {
+                error
+            }));
         }
-        // Waiting for a later record repeats the request, which rejected credentials must not do.
-        if error.restarts_slowly() && !self.state.has_succeeded {
-            return Err(error);
+        if state.failures_in_a_row == MAX_FAILURES_IN_A_ROW {
+            let error = error.context("Several records in a row have failed, as in an outage");
+            return Err(ConnectError::failed(error).with_slow_restart());
         }
-        Err(ConnectError::retriable(format!(
-            "{error}; the record is skipped only if a later one succeeds"
-        )))
-    }
-
-    fn add_suspect(&mut self, record: &SinkRecord) {
-        if !self.state.suspects.contains(&record.origin) {
-            self.state.suspects.push(record.origin.clone());
-        }
-    }
-
-    fn accept(&mut self, record: &SinkRecord, body: &Bytes) {
-        let origin = &record.origin;
-        if self
-            .state
-            .sent_ahead
-            .iter()
-            .any(|later| later.partition == origin.partition && later.offset > origin.offset)
-        {
-            let problem = "the server has accepted a record after a later one, which was sent to \
-                           rule out an outage";
-            let suggested_fix = "if their order matters, produce the latest value of its key again";
-            self.context.record(
-                &Discrepancy::new(
-                    "reordered-record",
-                    &origin.partition.topic,
-                    problem,
-                    suggested_fix,
-                ),
-                origin,
-            );
-        }
-        (self.state.is_server_up, self.state.has_succeeded) = (true, true);
-        self.report(record, Ok(body.clone()));
+        state.failures_in_a_row += 1;
+        Ok(Some(ConnectError::data(error)))
     }
 
     fn report(&mut self, SinkRecord { record, origin }: &SinkRecord, result: Result<Bytes>) {
@@ -432,20 +355,16 @@ impl SinkTask for BatchTask {
             .reports
             .then(|| std::mem::take(&mut self.state.responses))
     }
-
-    async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
-        self.state.suspects.clear();
-        Ok(())
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use ottla_connect_api::{Data, Record};
+    use ottla_connect_api::{Data, Origin, Record, TopicPartition};
 
     use super::*;
 
-    /// Echoes requests. Rejects `x`, fails at `f`, cannot prepare `u`, and has time for two `s`.
+    /// Echoes requests. Rejects `x`, fails at `f`, throws at `t`, cannot prepare `u`, and has time
+    /// for two `s`.
     struct Server {
         /// The number of requests that fail because of an outage.
         outage: usize,
@@ -476,6 +395,12 @@ mod tests {
                     ..ConnectError::retriable("500").into()
                 });
             }
+            if text.contains('t') {
+                return Err(SendError {
+                    is_retried: true,
+                    ..ConnectError::data("thrown").into()
+                });
+            }
             if text.contains("sss") {
                 return Err(SendError {
                     cause: Cause::Limit,
@@ -491,13 +416,14 @@ mod tests {
     }
 
     /// Puts one record per letter, as the worker does. Returns each accepted record's request, or
-    /// `!` for a bad one.
+    /// `!` for a bad one. Only `Report` has a dead letter queue.
     async fn put(letters: &str, on_error: OnBadRecord, outage: usize) -> String {
         let settings = BatchSettings {
             records: 4,
             bytes: 100,
             retries: Retries::new(1, Duration::ZERO),
             on_error,
+            has_dead_letter_queue: on_error == OnBadRecord::Report,
             reports: true,
         };
         let mut task = BatchTask::new(
@@ -528,8 +454,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_bad_records_are_rejected_and_nothing_is_sent_twice() {
-        assert_eq!(put("auxbcd", OnBadRecord::Report, 1).await, "a ! ! bc bc d");
-        assert_eq!(put("affb", OnBadRecord::Ignore, 0).await, "a b ! !");
+        assert_eq!(put("auxbcd", OnBadRecord::Report, 0).await, "a ! ! bc bc d");
+        assert_eq!(put("affb", OnBadRecord::Report, 0).await, "a ! ! b");
+        assert_eq!(put("atb", OnBadRecord::Ignore, 0).await, "a ! b");
         for (letters, expected) in [
             ("abxc", "ab ab !"),
             ("aub", "a !"),
@@ -541,13 +468,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_outage_of_any_length_skips_no_record() {
-        for outage in 0..30 {
-            let responses = put("abcde", OnBadRecord::Ignore, outage).await;
+    async fn only_records_that_are_certainly_bad_are_skipped_in_any_number() {
+        for (letters, expected) in [
+            ("xxxxa", "! ! ! ! a"),
+            ("ffffa", "! ! !"),
+            ("tttta", "! ! !"),
+            ("fffafffa", "! ! ! a ! ! ! a"),
+        ] {
+            assert_eq!(put(letters, OnBadRecord::Report, 0).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_outage_drops_no_record_and_makes_few_dead_letters() {
+        for outage in 0..40 {
+            let without_queue = put("abcdeghijk", OnBadRecord::Ignore, outage).await;
+            assert!(!without_queue.contains('!'), "{outage}: {without_queue}");
+
+            let with_queue = put("abcdeghijk", OnBadRecord::Report, outage).await;
+            let allowed = if outage <= 3 { 0 } else { 3 };
             assert!(
-                responses.split(' ').count() == 5 && !responses.contains('!'),
-                "{outage}: {responses}"
+                with_queue.matches('!').count() <= allowed,
+                "{outage}: {with_queue}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn the_batch_size_recovers_after_a_timeout() {
+        let letters = format!("ssss{}", "a".repeat(40));
+        let responses = put(&letters, OnBadRecord::Fail, 0).await;
+        assert!(
+            responses.starts_with("ss ss ss ss aa ") && responses.ends_with(" aaaa"),
+            "{responses}"
+        );
     }
 }

@@ -14,7 +14,7 @@ use ottla_connect_api::{
 };
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::{
-    describe_record, null_value_error, record_skipped_tombstone,
+    describe_record, has_dead_letter_queue, null_value_error, record_skipped_tombstone,
 };
 use ottla_connector_kit::batches::{
     BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError,
@@ -81,6 +81,7 @@ impl SinkConnector for HttpSink {
             bytes: MAX_BATCH_BYTES,
             retries,
             on_error,
+            has_dead_letter_queue: has_dead_letter_queue(config),
             reports,
         };
         Ok(Box::new(BatchTask::new(
