@@ -213,14 +213,14 @@ def data_streams(rig):
 
 
 def keyed_streams(rig):
-    """Each event of a repeated key is stored once, through a replay and a rollover."""
+    """Each event of a repeated key is stored. A replay repeats only the first of each key."""
     rig.search.call("PUT", "/_index_template/k", {"index_patterns": ["k-*"], "data_stream": {}})
     classes = {
         "k-app-hosts": {"data.stream.type": "k", "data.stream.dataset": "app"},
         "hosts": {"connector.class": AIVEN, "data.stream.enabled": "true"},
     }
 
-    def copy(name, numbers):
+    def copy(name, numbers, repeated):
         rig.produce("hosts", [(f"host{n % 5}", {"n": n}) for n in numbers])
         for stream, keys in classes.items():
             rig.worker.run(f"{name}-{stream}", rig.config("hosts", keys))
@@ -230,13 +230,13 @@ def keyed_streams(rig):
             rig.search.call("POST", f"/{stream}/_refresh")
             hits = rig.search.call("GET", f"/{stream}/_search?size=1000")["hits"]["hits"]
             found = sorted(hit["_source"]["n"] for hit in hits)
-            assert found == list(range(numbers.stop)), (stream, found)
+            assert found == sorted([*range(numbers.stop), *range(repeated)]), (stream, found)
 
-    copy("first", range(100))
-    copy("replay", range(100, 120))
+    copy("first", range(100), 0)
+    copy("replay", range(100, 120), 5)
     for stream in classes:
         assert rig.search.call("POST", f"/{stream}/_rollover")["rolled_over"]
-    copy("replay", range(120, 140))
+    copy("replay", range(120, 140), 5)
 
 
 def stream_of_days(rig):
@@ -266,7 +266,7 @@ def enriched_replays(rig):
     rig.worker.put("rich", rig.config("rich", stream))
     rig.expect_committed("rich", 1)
     assert rig.search.documents("n-app-rich") == {"rich+0+0": stored}
-    rig.expect_ledger("rich", "assumed-replay")
+    rig.expect_ledger("rich")
 
 
 def json_upserts(rig):
@@ -282,6 +282,14 @@ def json_upserts(rig):
         total += len(rows)
         rig.expect_committed("json", total)
         rig.expect_documents("json", {"k": {"other": 1, "a/b": values[-1]}})
+    # An upsert that the mapping rejects does not clear the column.
+    mapping = {"properties": {"a/b": {"properties": {"z": {"type": "long"}}}}}
+    rig.search.call("PUT", "/mapped", {"mappings": mapping})
+    rows = [{"schema": schema, "payload": {"a/b": it}} for it in ('{"x": 1}', '{"z": "one"}')]
+    rig.produce("mapped", [("k", row) for row in rows])
+    rig.worker.run("mapped", rig.config("mapped", keys, dead_letters("mapped")))
+    rig.expect_committed("mapped", 2)
+    assert rig.search.documents("mapped") == {"k": {"a/b": {"x": 1}}}
 
 
 def partial_failure(rig):

@@ -13,23 +13,13 @@ use crate::operation::{Action, Operation};
 
 const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error";
 
-/// Error types caused by a document. All others fail the task, so that a closed index or a full
-/// disk does not send every record to the dead letter queue.
-const MALFORMED: [&str; 8] = [
-    "action_request_validation_exception",
-    "document_parsing_exception",
-    "illegal_argument_exception",
-    "mapper_exception",
-    "mapper_parsing_exception",
-    "not_x_content_exception",
-    "strict_dynamic_mapping_exception",
-    "x_content_parse_exception",
-];
-
-/// Fragments of `illegal_argument_exception` reasons that affect a whole index.
-const INDEX_ERRORS: [&str; 4] = [
+/// An item's status 400 is caused by its document, except for these errors of a whole index. They
+/// fail the task, so that they do not send every record to the dead letter queue.
+const INDEX_ERRORS: [&str; 2] = ["index_closed_exception", "invalid_index_name_exception"];
+/// Fragments of the reasons of such errors that have no type of their own.
+const INDEX_REASONS: [&str; 4] = [
     "no write index",
-    "op_type",
+    "an op_type of",
     "pipeline with id",
     "shards open",
 ];
@@ -147,6 +137,12 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         operation.address.0,
         excerpt(&format_server_error(error))
     );
+    let is_of_index = match kind {
+        "illegal_argument_exception" | "validation_exception" => {
+            INDEX_REASONS.iter().any(|part| reason.contains(part))
+        }
+        _ => INDEX_ERRORS.contains(&kind),
+    };
     match status {
         409 if operation.action == Action::Update => Err(ConnectError::retriable(message)),
         409 if kind == "version_conflict_engine_exception" => {
@@ -159,12 +155,9 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
                 .map_or_else(|| operation.address.0.clone(), Arc::from);
             Ok(Outcome::Conflict { version, index })
         }
-        400 if kind == "illegal_argument_exception"
-            && INDEX_ERRORS.iter().any(|part| reason.contains(part)) =>
-        {
-            Err(ConnectError::failed(message))
-        }
-        400 if MALFORMED.contains(&kind) => Ok(Outcome::Malformed(message)),
+        400 if !is_of_index => Ok(Outcome::Malformed(message)),
+        // An ingest pipeline's `fail` processor gives status 500.
+        _ if kind == "fail_processor_exception" => Ok(Outcome::Malformed(message)),
         _ if is_transient(status) => Err(ConnectError::retriable(message)),
         _ => Err(ConnectError::failed(message)),
     }

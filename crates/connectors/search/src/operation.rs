@@ -94,13 +94,12 @@ impl Operation {
         }))
     }
 
-    /// Returns the record's id in a data stream where another event has its configured id.
-    pub(crate) fn fallback_id(&self) -> String {
-        format!(
-            "{}+{}",
-            id_of_position(&self.origin),
-            self.timestamp.unwrap_or(-1)
-        )
+    /// Returns the operation for a data stream in which another event has the configured id.
+    pub(crate) fn with_fallback_id(&self) -> Operation {
+        let mut operation = self.clone();
+        let timestamp = self.timestamp.unwrap_or(-1);
+        operation.address.1 = format!("{}+{timestamp}", id_of_position(&self.origin));
+        operation
     }
 
     pub(crate) fn write(&self, out: &mut Vec<u8>) {

@@ -29,13 +29,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::bulk::{self, Outcome};
 use crate::cluster::{Cluster, response_error};
-use crate::data_stream::{KeyOwners, find_new_events};
+use crate::data_stream::find_new_events;
 use crate::document::{Writer, has_placeholder};
 use crate::forms::Encoding;
 use crate::index;
 use crate::operation::{Action, DocumentKey, Operation, Version};
 use crate::settings::{IdStrategy, Settings};
-use crate::upserts::clear_removed_members;
+use crate::upserts::{find_clearing_updates, repeat_after_clearing};
 
 /// The maximum time that writes stay deferred while records keep arriving.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -112,7 +112,6 @@ pub(crate) struct SearchTask {
     waiting: HashMap<DocumentKey, DeferredWrite>,
     /// When the first write was deferred, and the bytes deferred since.
     wait: Option<(Instant, usize)>,
-    key_owners: KeyOwners,
     progress: PutProgress,
 }
 
@@ -124,7 +123,6 @@ impl SearchTask {
             indexes: HashMap::new(),
             waiting: HashMap::new(),
             wait: None,
-            key_owners: KeyOwners::default(),
             progress: PutProgress::default(),
         }
     }
@@ -265,33 +263,23 @@ impl SearchTask {
         (outcomes, result)
     }
 
-    /// Writes the conflicting records that are not replays under their fallback ids.
-    async fn resolve_stream_conflicts(
+    /// Writes further operations, each of which completes the one at its position in `outcomes`.
+    async fn complete(
         &mut self,
-        operations: &[Operation],
+        further: Vec<(usize, Operation)>,
         outcomes: &mut [Outcome],
     ) -> Result<()> {
-        let new_events = find_new_events(
-            &mut self.cluster,
-            &mut self.key_owners,
-            operations,
-            outcomes,
-        )
-        .await?;
-        let mut fallbacks: Vec<Operation> = new_events
-            .iter()
-            .map(|at| operations[*at].clone())
-            .collect();
-        for operation in &mut fallbacks {
-            operation.address.1 = operation.fallback_id();
-        }
+        let (positions, operations): (Vec<usize>, Vec<Operation>) = further.into_iter().unzip();
+        let (further_outcomes, result) = self.write(&operations).await;
 
-        let (fallback_outcomes, result) = self.write(&fallbacks).await;
-        for (at, outcome) in new_events.into_iter().zip(fallback_outcomes) {
-            outcomes[at] = match outcome {
-                Outcome::Conflict { .. } => Outcome::Written,
-                other => other,
-            };
+        positions
+            .iter()
+            .for_each(|at| outcomes[*at] = Outcome::Written);
+        for (at, outcome) in positions.into_iter().zip(further_outcomes) {
+            // A conflict on a fallback id is a replay.
+            if matches!(outcome, Outcome::Pending | Outcome::Malformed(_)) {
+                outcomes[at] = outcome;
+            }
         }
         result
     }
@@ -404,16 +392,20 @@ impl SinkTask for SearchTask {
                 Err(error) => return Err(error),
             }
         }
-        clear_removed_members(&mut self.cluster, &mut pending.operations).await?;
+        let operations = &pending.operations;
+        let clearing = find_clearing_updates(&mut self.cluster, operations).await?;
+        let (mut outcomes, mut result) = self.write(operations).await;
 
-        let (mut outcomes, mut result) = self.write(&pending.operations).await;
-        if self.settings.is_stream && self.settings.on_conflict.is_none() {
-            // Also after an error, so that a restart does not repeat the records before it.
-            let resolved = self
-                .resolve_stream_conflicts(&pending.operations, &mut outcomes)
-                .await;
-            result = result.and(resolved);
-        }
+        // Also after an error, so that a restart does not repeat the records before it.
+        let further = if self.settings.is_stream && self.settings.on_conflict.is_none() {
+            find_new_events(&mut self.cluster, operations, &mut outcomes).await
+        } else {
+            Ok(repeat_after_clearing(clearing, operations, &outcomes))
+        };
+        result = result.and(match further {
+            Ok(further) => self.complete(further, &mut outcomes).await,
+            Err(error) => Err(error),
+        });
 
         for (operation, outcome) in pending.operations.into_iter().zip(outcomes) {
             let (index, id) = &operation.address;
@@ -453,8 +445,10 @@ impl SinkTask for SearchTask {
                 }),
                 (Outcome::Conflict { version, .. }, None) => match operation.version {
                     Version::Offset(_) => self.defer_write(operation, version)?,
-                    // An error has interrupted `resolve_stream_conflicts`.
-                    Version::None if self.settings.is_stream => done[operation.place] = false,
+                    // An error has interrupted `find_new_events`.
+                    Version::None if self.settings.is_stream && !id.is_empty() => {
+                        done[operation.place] = false
+                    }
                     // Only a time series index does this, because it derives ids from the contents.
                     Version::None => skip("give each event its own time or dimensions"),
                     // According to the user-supplied version, the record is outdated.

@@ -1,28 +1,30 @@
 //! Makes an upsert replace a JSON column, which the server would merge with the stored value.
 //!
-//! If a member was removed, another update first sets the column to null. A script would be atomic,
-//! but it bypasses ingest pipelines, and some servers forbid scripts.
+//! If a member was removed, another update sets the column to null, and the upsert is repeated.
+//! That happens only once the server has accepted the upsert, so a rejected one changes nothing. A
+//! script would be atomic, but it bypasses ingest pipelines, and some servers forbid scripts.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use hyper::Method;
 use ottla_connect_api::Result;
 use serde_json::{Value, json};
 
+use crate::bulk::Outcome;
 use crate::cluster::{Cluster, DOCUMENTS_PER_READ};
 use crate::operation::Operation;
 
-/// Inserts an update that clears JSON columns before each upsert that needs it.
-pub(crate) async fn clear_removed_members(
+/// Returns the update that clears JSON columns, by the position of each upsert that needs one.
+pub(crate) async fn find_clearing_updates(
     cluster: &mut Cluster,
-    operations: &mut Vec<Operation>,
-) -> Result<()> {
+    operations: &[Operation],
+) -> Result<HashMap<usize, Operation>> {
     let upserts: Vec<_> = operations
         .iter()
         .enumerate()
         .filter(|(_, it)| !it.json_columns.is_empty())
         .collect();
-    let (mut clearing, mut unwritten) = (Vec::new(), HashMap::<_, Vec<Value>>::new());
+    let (mut clearing, mut unwritten) = (HashMap::new(), HashMap::<_, Vec<Value>>::new());
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
         let wanted: Vec<Value> = some
             .iter()
@@ -56,22 +58,41 @@ pub(crate) async fn clear_removed_members(
                 }
             }
             if cleared != document {
-                clearing.push((
+                clearing.insert(
                     at,
                     Operation {
                         document: cleared.to_string().into_bytes(),
                         ..operation.clone()
                     },
-                ));
+                );
             }
             earlier.push(document);
         }
     }
-    clearing
-        .into_iter()
-        .rev()
-        .for_each(|(at, operation)| operations.insert(at, operation));
-    Ok(())
+    Ok(clearing)
+}
+
+/// Returns the clearing updates of the accepted upserts, each with the position of its upsert. The
+/// accepted operations of the document follow again from there on, to keep their order.
+pub(crate) fn repeat_after_clearing(
+    mut clearing: HashMap<usize, Operation>,
+    operations: &[Operation],
+    outcomes: &[Outcome],
+) -> Vec<(usize, Operation)> {
+    let (mut repeated, mut cleared) = (Vec::new(), HashSet::new());
+    for (at, operation) in operations.iter().enumerate() {
+        if outcomes[at] != Outcome::Written {
+            continue;
+        }
+        if let Some(update) = clearing.remove(&at) {
+            cleared.insert(&operation.address);
+            repeated.push((at, update));
+        }
+        if cleared.contains(&operation.address) {
+            repeated.push((at, operation.clone()));
+        }
+    }
+    repeated
 }
 
 fn has_removed_member(old: &Value, new: &Value) -> bool {

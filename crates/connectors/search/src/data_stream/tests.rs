@@ -24,8 +24,8 @@ struct State {
     denies_reads: bool,
     /// The type of the error for each document of `_mget`.
     read_error: Option<&'static str>,
-    /// The type of the error for each write whose id is not a key.
-    write_error: Option<&'static str>,
+    /// The status, type and reason of the error for each write whose id is not a key.
+    write_error: Option<(u16, &'static str, &'static str)>,
     /// A context without a ledger reports its entries as warnings.
     warnings: Vec<String>,
 }
@@ -44,14 +44,10 @@ impl State {
         }
 
         match path.rsplit('/').next().unwrap() {
-            "_mget" | "_settings" if self.denies_reads => (403, json!({})),
+            "_mget" if self.denies_reads => (403, json!({})),
             "_mget" => (
                 200,
                 json!({"docs": Value::from_iter(lines[0]["docs"].as_array().unwrap().iter().map(|it| self.read(it)))}),
-            ),
-            "_settings" => (
-                200,
-                json!({BACKING_INDEX: {"settings": {"index": {"default_pipeline": self.pipeline.map(|_| "tidy")}}}}),
             ),
             _ => (200, json!({})),
         }
@@ -59,8 +55,8 @@ impl State {
 
     fn create(&mut self, action: &Value, mut document: Value) -> Value {
         let id = action["_id"].as_str().unwrap();
-        if let Some(kind) = self.write_error.filter(|_| id.contains('+')) {
-            return json!({"status": 400, "error": {"type": kind}});
+        if let Some((status, kind, reason)) = self.write_error.filter(|_| id.contains('+')) {
+            return json!({"status": status, "error": {"type": kind, "reason": reason}});
         }
         if self.documents.contains_key(id) {
             return json!({"status": 409, "error": {"type": "version_conflict_engine_exception", "index": BACKING_INDEX}});
@@ -221,45 +217,58 @@ fn mask_cookie(document: &mut Value) {
 }
 
 #[tokio::test]
-async fn a_keyed_stream_has_each_event_once_after_restarts_and_replays() {
-    let enrich: fn(&mut Value) = |document| document["ingested"] = json!(true);
-    for (flavor, pipeline) in [
-        (Flavor::Confluent, None),
-        (Flavor::Aiven, None),
-        (Flavor::Confluent, Some(enrich)),
-    ] {
+async fn a_keyed_stream_has_each_event_and_replays_repeat_only_the_first_of_a_key() {
+    for flavor in [Flavor::Confluent, Flavor::Aiven] {
+        let server = Server::start(State::default()).await;
+        for offsets in [0..200, 200..210, 50..220] {
+            server.run(flavor, &[], &events(offsets.clone())).await;
+            server.assert_has(0..offsets.end);
+        }
+        assert_eq!(server.state().documents["host1"]["n"], 1);
+        assert_eq!(server.state().documents["web+0+3+99"]["n"], 3);
+
+        for _ in 0..2 {
+            server.run(flavor, &[], &events(0..230)).await;
+            server.assert_has([0, 0, 1, 1].into_iter().chain(2..230));
+        }
+        assert_eq!(server.state().warnings.len(), 0);
+    }
+}
+
+#[tokio::test]
+async fn equal_events_with_one_key_are_all_kept_across_a_restart() {
+    let server = Server::start(State::default()).await;
+    let heartbeats: Vec<_> = (0..200).map(|offset| event(offset, 7, 99)).collect();
+    for records in [&heartbeats[..100], &heartbeats[50..]] {
+        server.run(Flavor::Confluent, &[], records).await;
+    }
+    server.assert_has([7; 200]);
+}
+
+#[tokio::test]
+async fn a_replay_with_offsets_as_ids_adds_nothing_if_a_pipeline_adds_and_removes_fields() {
+    let tidy: fn(&mut Value) = |document| {
+        document["ingested"] = json!(true);
+        document.as_object_mut().unwrap().remove("cookie");
+    };
+    for pipeline in [None, Some(tidy)] {
         let server = Server::start(State {
             pipeline,
             ..State::default()
         })
         .await;
-        for offsets in [0..200, 200..210, 50..220] {
-            server.run(flavor, &[], &events(offsets.clone())).await;
-            server.assert_has(0..offsets.end);
+        for end in [4, 6] {
+            server
+                .run(Flavor::Aiven, IGNORE_KEYS, &events(0..end))
+                .await;
         }
+        server.assert_has(0..6);
         assert_eq!(server.state().warnings.len(), 0);
-        assert_eq!(server.state().documents["host1"]["n"], 1);
-        assert_eq!(server.state().documents["web+0+3+99"]["n"], 3);
-
-        server.run(flavor, &[], &events(0..230)).await;
-        server.assert_has(0..230);
     }
 }
 
 #[tokio::test]
-async fn equal_events_with_one_key_are_all_kept_once() {
-    let server = Server::start(State::default()).await;
-    let heartbeats: Vec<_> = (0..200).map(|offset| event(offset, 7, 99)).collect();
-    for first in [0, 0, 50] {
-        server
-            .run(Flavor::Confluent, &[], &heartbeats[first..])
-            .await;
-        server.assert_has([7; 200]);
-    }
-}
-
-#[tokio::test]
-async fn a_replay_that_cannot_be_compared_repeats_only_the_first_event_of_each_key() {
+async fn a_record_that_cannot_be_compared_with_its_offsets_document_is_added_once() {
     let states = [
         State {
             denies_reads: true,
@@ -270,54 +279,17 @@ async fn a_replay_that_cannot_be_compared_repeats_only_the_first_event_of_each_k
             ..State::default()
         },
         State {
-            pipeline: Some(mask_cookie),
+            pipeline: Some(|document| document["@timestamp"] = json!("2026-01-01")),
             ..State::default()
         },
     ];
     for state in states {
         let server = Server::start(state).await;
-        for end in [3, 4, 5] {
-            server.run(Flavor::Confluent, &[], &events(0..end)).await;
+        let recreated = vec![event(0, 2, 100), event(1, 3, 100)];
+        for records in [&events(0..2), &recreated, &recreated] {
+            server.run(Flavor::Confluent, IGNORE_KEYS, records).await;
         }
-        server.assert_has([0, 0, 1, 1, 2, 3, 4]);
-    }
-}
-
-#[tokio::test]
-async fn a_replay_with_offsets_as_ids_adds_nothing_and_is_reported_only_if_unproven() {
-    let cases = [
-        (State::default(), 0),
-        (
-            State {
-                denies_reads: true,
-                ..State::default()
-            },
-            4,
-        ),
-        (
-            State {
-                pipeline: Some(mask_cookie),
-                ..State::default()
-            },
-            4,
-        ),
-        (
-            State {
-                pipeline: Some(|document| document["@timestamp"] = json!("2026-01-01")),
-                ..State::default()
-            },
-            4,
-        ),
-    ];
-    for (state, assumed_replays) in cases {
-        let server = Server::start(state).await;
-        for end in [4, 6] {
-            server
-                .run(Flavor::Aiven, IGNORE_KEYS, &events(0..end))
-                .await;
-        }
-        server.assert_has(0..6);
-        assert_eq!(server.state().warnings.len(), assumed_replays);
+        server.assert_has(0..4);
     }
 }
 
@@ -327,6 +299,7 @@ async fn the_events_of_a_recreated_topic_are_added_once() {
     for (config, pipeline, timestamp) in [
         (&[][..], None, 100),
         (IGNORE_KEYS, None, 99),
+        (IGNORE_KEYS, masking, 99),
         (IGNORE_KEYS, masking, 100),
     ] {
         let server = Server::start(State {
@@ -351,35 +324,48 @@ async fn a_conflicting_record_is_not_done_until_it_is_written() {
     server.run(Flavor::Confluent, &[], &events(0..1)).await;
     let mut task = server.task(Flavor::Confluent, &[]).await;
 
-    for (read_error, write_error) in [
-        (Some("no_shard_available_action_exception"), None),
-        (None, Some("index_closed_exception")),
-    ] {
-        server.state().read_error = read_error;
-        server.state().write_error = write_error;
-        task.put(&events(1..4)).await.unwrap_err();
-        assert_eq!(task.take_progress().unwrap().done, [true, false, false]);
-    }
+    server.state().write_error = Some((400, "index_closed_exception", ""));
+    task.put(&events(1..4)).await.unwrap_err();
+    assert_eq!(task.take_progress().unwrap().done, [true, false, false]);
 
     server.state().write_error = None;
-    assert_eq!(task.put(&events(1..4)).await.unwrap(), []);
+    assert_eq!(task.put(&events(2..4)).await.unwrap(), []);
     server.assert_has(0..4);
 }
 
 #[tokio::test]
-async fn a_record_that_is_malformed_under_its_fallback_id_is_rejected() {
-    let server = Server::start(State {
-        write_error: Some("mapper_parsing_exception"),
-        ..State::default()
-    })
-    .await;
-    let rejections = server
-        .task(Flavor::Confluent, &[])
-        .await
-        .put(&events(0..3))
-        .await
-        .unwrap();
-    assert_eq!(Vec::from_iter(rejections.iter().map(|it| it.index)), [2]);
+async fn a_conflicting_record_is_not_done_until_it_is_compared() {
+    let server = Server::start(State::default()).await;
+    let mut task = server.task(Flavor::Confluent, IGNORE_KEYS).await;
+    task.put(&events(1..2)).await.unwrap();
+
+    server.state().read_error = Some("no_shard_available_action_exception");
+    task.put(&events(0..2)).await.unwrap_err();
+    assert_eq!(task.take_progress().unwrap().done, [true, false]);
+}
+
+#[tokio::test]
+async fn an_error_rejects_the_record_unless_it_concerns_the_whole_index() {
+    for (error, is_rejected) in [
+        ((400, "mapper_parsing_exception", "'no write index'"), true),
+        ((400, "script_exception", "runtime error"), true),
+        ((400, "illegal_argument_exception", "field [op_type]"), true),
+        ((500, "fail_processor_exception", "no level"), true),
+        ((400, "illegal_argument_exception", "no write index"), false),
+        ((400, "validation_exception", "maximum shards open"), false),
+        ((400, "invalid_index_name_exception", ""), false),
+        ((403, "cluster_block_exception", ""), false),
+    ] {
+        let server = Server::start(State {
+            write_error: Some(error),
+            ..State::default()
+        })
+        .await;
+        let mut task = server.task(Flavor::Confluent, &[]).await;
+        let rejections = task.put(&events(0..3)).await.ok();
+        let indexes = rejections.map(|all| Vec::from_iter(all.iter().map(|it| it.index)));
+        assert_eq!(indexes, is_rejected.then(|| vec![2]), "{error:?}");
+    }
 }
 
 #[tokio::test]
