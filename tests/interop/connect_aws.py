@@ -242,7 +242,10 @@ def projection(rig):
     old = [{"field": "n", "type": "int32"}]
     new = [*old, {"field": "added", "type": "int32", "default": 7}]
     rows = [(old, {"n": 0}), (new, {"n": 1, "added": 1}), (old, {"n": 2})]
-    values = [{"schema": {"type": "struct", "fields": it}, "payload": row} for it, row in rows]
+    values = [
+        {"schema": {"type": "struct", "fields": it, "version": len(it)}, "payload": row}
+        for it, row in rows
+    ]
     rig.produce("mixed", [(None, value) for value in values])
     keys = {"schema.compatibility": "BACKWARD", "value.converter.schemas.enable": "true"}
     rig.worker.run("mixed", rig.config("mixed", 2, keys))

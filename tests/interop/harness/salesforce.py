@@ -119,6 +119,8 @@ class Salesforce:
         places = sorted((row["SystemModstamp"], row["Id"]) for row in self.rows.values())
         found = [it for it in places if it > (since, query["id"] or "") and it[0] < before]
         if len(found) > self.max_scanned:
+            if len(found) > 2 * self.max_scanned:
+                return error(400, "OPERATION_TOO_LARGE", "exceeded 100000 distinct ids")
             return error(400, "QUERY_TIMEOUT", "Your query request was running for too long.")
         found = found[: int(query["limit"])]
 

@@ -39,7 +39,7 @@ pub(crate) struct Reader {
     /// The object's metadata, and the server time at which it was requested.
     object: Option<(Object, Timestamp)>,
     position: Option<Position>,
-    /// The seconds of changes that a query may cover. It is limited after a `QUERY_TIMEOUT`.
+    /// The seconds of changes that a query may cover. It is limited after one was too large.
     max_span: i64,
 }
 
@@ -177,7 +177,7 @@ impl Reader {
                     sleep(backoff).await;
                     continue;
                 }
-                Ok(reply) if is_query_timeout(&reply) => return Ok(reply),
+                Ok(reply) if is_query_too_large(&reply) => return Ok(reply),
                 Ok(reply)
                     if !reply.status.is_success()
                         && response_error(&reply).kind() == ErrorKind::Retriable =>
@@ -249,7 +249,7 @@ impl Reader {
             );
             let described = *described;
             let (reply, json) = self.first_rows(&query).await?;
-            if is_query_timeout(&reply) {
+            if is_query_too_large(&reply) {
                 let span = before.as_second() - start;
                 if span <= 1 {
                     return Err(ConnectError::retriable(format!(
@@ -341,6 +341,7 @@ fn is_api_limit_error(reply: &Reply) -> bool {
     reply.status == 403 && error_code(reply) == "REQUEST_LIMIT_EXCEEDED"
 }
 
-fn is_query_timeout(reply: &Reply) -> bool {
-    !reply.status.is_success() && error_code(reply) == "QUERY_TIMEOUT"
+fn is_query_too_large(reply: &Reply) -> bool {
+    !reply.status.is_success()
+        && matches!(&*error_code(reply), "QUERY_TIMEOUT" | "OPERATION_TOO_LARGE")
 }

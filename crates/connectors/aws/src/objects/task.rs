@@ -137,7 +137,7 @@ impl ObjectTask {
                 let schema = open.schema.as_ref()?;
                 Some(Data::new(
                     schema.clone(),
-                    project(&data.value, data.schema.as_ref()?, schema)?,
+                    project(&data.value, data.schema.as_ref()?, schema, false)?,
                 ))
             });
         let data = projected.as_ref().unwrap_or(data);
