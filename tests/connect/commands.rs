@@ -393,6 +393,7 @@ fn the_status_has_state_lag_and_last_error() {
     });
     assert!(
         rows[0]["lag"] == 3
+            && rows[0]["next_attempt"].is_string()
             && rows[0]["last_error"]
                 .to_string()
                 .contains("offset 0 of in-0"),

@@ -319,7 +319,7 @@ fn health_reports_a_failed_task_until_its_connector_is_deleted() {
     let output = eventually("health names the connector", || {
         let output = node.tool(&["health"]);
         String::from_utf8_lossy(&output.stdout)
-            .contains("1 connector failed: sink")
+            .contains("1 connector failed: sink (next attempt at 2")
             .then_some(output)
     });
     assert_eq!(output.status.code(), Some(0));

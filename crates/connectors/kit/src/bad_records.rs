@@ -45,7 +45,7 @@ impl OnBadRecord {
                 problem(
                     key,
                     "the records that it skips reach the dead letter queue only with \
-                 errors.tolerance=all",
+                     errors.tolerance=all",
                 )
             })
     }

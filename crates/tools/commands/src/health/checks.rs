@@ -246,10 +246,10 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
         .iter()
         .filter(|it| it.state == State::Running);
     // The nodes can briefly disagree about a connector's next attempt.
-    let by_name: BTreeMap<_, _> = running
+    let by_name = running
         .flat_map(|it| &it.failed)
         .map(|text| (text.split(" (next attempt").next(), text))
-        .collect();
+        .collect_map();
     for text in by_name.values() {
         failed.add(format_args!("{text}"));
     }
