@@ -137,7 +137,7 @@ impl ObjectTask {
                 let schema = open.schema.as_ref()?;
                 Some(Data::new(
                     schema.clone(),
-                    project(&data.value, data.schema.as_ref()?, schema)?,
+                    project(&data.value, data.schema.as_ref()?, schema, false)?,
                 ))
             });
         let data = projected.as_ref().unwrap_or(data);
@@ -223,7 +223,7 @@ impl ObjectTask {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
             let fatal = |error: ConnectError| {
-                if error.is_permanent() {
+                if error.restarts_slowly() {
                     error
                 } else {
                     ConnectError::failed(error)
@@ -308,7 +308,7 @@ impl SinkTask for ObjectTask {
                 Err(error) if error.kind() == ErrorKind::Data => {
                     self.progress.rejections.push(Rejection {
                         index,
-                        error: error.permanent(),
+                        error: error.with_slow_restart(),
                     })
                 }
                 added => added?,

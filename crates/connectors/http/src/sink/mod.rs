@@ -14,7 +14,7 @@ use ottla_connect_api::{
 };
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::{
-    describe_record, null_value_error, record_skipped_tombstone,
+    describe_record, has_dead_letter_queue, null_value_error, record_skipped_tombstone,
 };
 use ottla_connector_kit::batches::{
     BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError,
@@ -81,6 +81,7 @@ impl SinkConnector for HttpSink {
             bytes: MAX_BATCH_BYTES,
             retries,
             on_error,
+            has_dead_letter_queue: has_dead_letter_queue(config),
             reports,
         };
         Ok(Box::new(BatchTask::new(
@@ -148,13 +149,17 @@ impl Endpoint {
 
     fn error(&self, reply: &Reply) -> ConnectError {
         match reply.status.as_u16() {
-            400 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())).permanent(),
+            400 | 413 | 422 => {
+                ConnectError::data(reply.describe(&reply.text())).with_slow_restart()
+            }
             409 => ConnectError::data(reply.describe(&reply.text())),
             404 | 410 | 414 if self.settings.url.depends_on_record() => {
                 ConnectError::data(reply.describe(""))
             }
             // Omit these bodies, which tend to echo the path or the credentials.
-            403 => reply.error("", self.settings.login_keys).permanent(),
+            403 => reply
+                .error("", self.settings.login_keys)
+                .with_slow_restart(),
             300..=405 => reply.error("", self.settings.login_keys),
             _ => reply.error(&reply.text(), self.settings.login_keys),
         }
