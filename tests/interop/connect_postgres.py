@@ -203,7 +203,8 @@ def unseen_changes(suite):
         keys = {"publication_autocreate_mode": "filtered", "table_exclude_list": "public.heir"}
         it.run(**keys, status_update_interval_ms=200)
         it.sql("INSERT INTO sums VALUES (1); INSERT INTO mails VALUES (NULL), (NULL)")
-        it.enters("sums.twice generated-column", "mails nullable-key", "t inherited-rows")
+        it.enters("mails nullable-key", "t inherited-rows")
+        wait_for(lambda: "twice of public.sums is generated" in it.worker.said(), "the warning")
         it.sql(f"BEGIN; DROP TABLE t CASCADE; {TABLE} INSERT INTO t VALUES (1, 'lost'); COMMIT")
         it.enters("t dropped-table", "t joined-table")
         it.sql("UPDATE t SET v = v")

@@ -48,6 +48,7 @@ MIGRATIONS = [
     (PLAIN, "ALTER TABLE @ ADD c int DEFAULT 1; ALTER TABLE @ ALTER c DROP DEFAULT", "@.c added-column"),
     (PLAIN, "ALTER TABLE @ ADD c int; ALTER TABLE @ ALTER c SET DEFAULT 1", "@.c added-column"),
     (PLAIN, "ALTER TABLE @ DROP v; ALTER TABLE @ ADD v int", "@.v added-column"),
+    (PLAIN, "ALTER TABLE @ ALTER id TYPE bigint"),
     (PLAIN, "ALTER TABLE @ ALTER v TYPE int USING v + 1", "@.v rewritten-column"),
     (PLAIN, "ALTER TABLE @ ALTER v TYPE int USING 2; VACUUM FULL @", "@.v rewritten-column"),
     (
@@ -85,7 +86,8 @@ PARTITIONS = [
     (PARTED, "DROP TABLE @_1", "@ removed-partition"),
     (PARTED, "TRUNCATE @_1", "@ rewritten-table"),
     (PARTED, "TRUNCATE @_1; INSERT INTO @ VALUES (2); VACUUM FULL @_1", "@ rewritten-table"),
-    (PARTED, "ALTER TABLE @ ALTER v TYPE bigint", "@.v rewritten-column"),
+    (PARTED, "ALTER TABLE @ ALTER v TYPE bigint"),
+    (PARTED, "ALTER TABLE @ ALTER v TYPE smallint", "@.v rewritten-column"),
 ]
 
 
@@ -213,8 +215,8 @@ def generated_columns(suite):
         it.sql("UPDATE t SET v = 'b'; INSERT INTO seen VALUES (1)")
         it.expect("r1 u1")
         assert [it.values()[-1][row]["big"] for row in ("before", "after")] == ["A", "B"]
-        it.enters("seen.twice generated-column")
-        assert len(it.ledger()) == 1, it.ledger()
+        wait_for(lambda: "twice of public.seen is generated" in it.worker.said(), "the warning")
+        assert not it.ledger(), it.ledger()
 
 
 def large_values(suite):

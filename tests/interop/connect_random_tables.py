@@ -249,7 +249,9 @@ class Pipeline:
             found += [
                 Excuse(name, it["table"], it["column"], it["kind"], it["cure"]) for it in ledger
             ]
-        return found
+        # The source only warns of these, and then the copy's plain column lacks the values.
+        warned = re.findall(r"the column (\w+) of (\S+) is generated", self.worker.said())
+        return found + [Excuse(SOURCE, table, it, "generated-column", "") for it, table in warned]
 
     def command(self, *words):
         sh(self.suite.tool("ottla"), "connect", *words, "--url", self.worker.url)

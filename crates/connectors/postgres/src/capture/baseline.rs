@@ -75,6 +75,8 @@ pub(super) struct ColumnState {
     pub(super) is_unsent: bool,
     /// Whether the config excludes the column from events.
     pub(super) is_left_out: bool,
+    /// 2, 4 or 8 for an integer. It is 0 for other types, and in the offsets of earlier releases.
+    pub(super) integer_bytes: u8,
 }
 
 #[derive(Default)]
@@ -87,6 +89,7 @@ pub(super) struct ColumnDetail {
     pub(super) name: String,
     pub(super) is_dropped: bool,
     pub(super) is_key: bool,
+    integer_bytes: u8,
     /// The id of the transaction that last altered the column.
     pub(super) xid: i64,
     /// The value in rows that predate the column, unless null or materialized by a rewrite.
@@ -224,7 +227,8 @@ async fn fetch_table_details(
 ) -> Result<HashMap<i64, TableDetails>> {
     // The catalog row of system column -1 never changes, so it identifies the creating transaction.
     let query = format!(
-        "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, '')
+        "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, ''),
+             CASE WHEN atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) THEN attlen ELSE 0 END
          FROM pg_attribute a LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
          WHERE attrelid = ANY (ARRAY{tables:?}::oid[]) AND attnum >= -1 ORDER BY 1, 2"
     );
@@ -240,6 +244,7 @@ async fn fetch_table_details(
             name: row.text(2).to_owned(),
             is_dropped: row.flag(4),
             is_key: row.flag(5),
+            integer_bytes: row.number(8) as u8,
             xid,
             missing,
         });
@@ -281,6 +286,7 @@ impl TableState {
             version: it.xid as u16,
             is_unsent: false,
             is_left_out: false,
+            integer_bytes: it.integer_bytes,
         };
         self.columns = details.columns.iter().map(column).collect();
         let Some(old) = old else { return };
@@ -300,7 +306,9 @@ impl TableState {
     }
 
     fn to_json(&self) -> Json {
-        let flags = |it: &ColumnState| u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1);
+        let flags = |it: &ColumnState| {
+            u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1) | (it.integer_bytes << 2)
+        };
         let columns: Vec<_> = self
             .columns
             .iter()
@@ -332,6 +340,7 @@ impl TableState {
             version,
             is_unsent: flags & 1 != 0,
             is_left_out: flags & 2 != 0,
+            integer_bytes: flags >> 2,
         };
         let columns = columns.into_iter().map(column).collect();
         Some(TableState {
@@ -359,6 +368,7 @@ mod tests {
             version: u16::MAX,
             is_unsent,
             is_left_out: !is_unsent,
+            integer_bytes: 8,
         };
         let (name, columns) = (
             TableId::new("a.\"b", "ü c"),

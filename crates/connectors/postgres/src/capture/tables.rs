@@ -337,18 +337,12 @@ impl TableVersion {
                 ))));
             }
             if events.includes_column(id, name)? {
-                let suggested_fix = "put it into column.exclude.list; from PostgreSQL 18 on, a \
-                                     publication with publish_generated_columns = stored sends a \
-                                     stored one";
-                events.note(
-                    &Discrepancy::new(
-                        "generated-column",
-                        id,
-                        "it is generated, so only a snapshot has it",
-                        suggested_fix,
-                    )
-                    .in_column(name),
-                );
+                // This is no ledger entry, because a copy with the same definition stays equal.
+                events.warn_once(&format!(
+                    "the column {name} of {id} is generated, so only a snapshot has it; generate \
+                     it in the copy too, or put it into column.exclude.list; from PostgreSQL 18 \
+                     on, a publication with publish_generated_columns = stored sends a stored one"
+                ));
             }
         }
         Ok(())
