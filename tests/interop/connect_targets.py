@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import re
 import subprocess
@@ -28,6 +29,7 @@ CREATE TABLE items (id int PRIMARY KEY, part_of int, seller int,
     FOREIGN KEY (part_of) REFERENCES orders (id) ON DELETE CASCADE,
     FOREIGN KEY (seller) REFERENCES users (id));
 """
+WITH_HEADERS = ["--reader-property", "parse.headers=true"]
 SHOP_TABLES = ["users", "orders", "items"]
 #: Each letter is a small random number, so the source rejects many of these.
 CHANGES = [
@@ -147,6 +149,10 @@ def dumped_schema(rig: Rig) -> None:
         client = [*server.shell(copy.source), "--force"]
     server.sql(trigger, copy.source)
     copy.dump()
+    if not rig.is_postgres:
+        # The manual's advice for a MySQL source with cascades.
+        copy.sink["replica.mode"] = "cascade"
+        server.sql("ALTER TABLE orders ADD INDEX plain (buyer), DROP INDEX buyer", copy.target)
     prefix = f"dumped.{copy.namespace}."
     # Its rows can arrive before the changes that free their unique values.
     rig.tool("topics", "--create", "--topic", f"{prefix}users", "--partitions", "3")
@@ -176,54 +182,127 @@ def dumped_schema(rig: Rig) -> None:
         copy.follow_ledger()
     copy.expect_equal(*SHOP_TABLES)
     assert all(server.sql(f"SELECT id FROM {it} WHERE id < 99", copy.target) for it in SHOP_TABLES)
-    # No row may be evicted from a table whose topic has several partitions.
-    assert ledger(rig, copy.target) <= {("orders", None, "evicted-row")}
+    # The trigger on `users` is skipped, or else a cascade where the rows arrive out of order.
+    skipped = {(it, None, "skipped-rule") for it in ["users", *["orders"] * (not rig.is_postgres)]}
+    assert ledger(rig, copy.target) <= skipped
     if rig.is_postgres:
         rig.worker.run("replay", copy.sink)
         wait_for(lambda: is_committed(rig, "replay", prefix), "the replay", 180, pause=0.3)
         copy.expect_equal(*SHOP_TABLES)
-        assert not ledger(rig, copy.source) | ledger(rig, copy.target) | ledger(rig, "replay")
+        assert not ledger(rig, copy.source) and ledger(rig, "replay") == skipped
 
 
 def unprivileged_user(rig: Rig) -> None:
-    """Nothing is written or skipped until either of the suggested fixes has been applied."""
+    """A row that needs the privilege is not skipped, and either of the suggested fixes works."""
     for choice, name in enumerate(["granted", "dropped"]):
-        rows = "INSERT INTO users VALUES (1); INSERT INTO orders VALUES (1, 1), (2, 1);"
-        copy = Copy(rig, name, f"{SHOP} {rows} INSERT INTO items VALUES (1, 1)")
-        copy.dump()
-        user = f"CREATE USER {name} PASSWORD '{rig.server.password}';"
-        rig.server.sql(f"{user} GRANT ALL ON users, orders, items TO {name}", copy.target)
-        copy.sink |= {"connection.username": name, "errors.tolerance": "all"}
-        copy.start()
-        fixes = suggested_sql(rig, copy.target, "foreign keys")
-        assert not rig.server.sql("TABLE users; TABLE orders; TABLE items", copy.target)
-        rig.server.sql(fixes[choice], copy.target)
-        restart(rig, copy.target)
-        keys = "SELECT conname FROM pg_constraint WHERE contype = 'f'"
-        while name == "dropped" and (left := str(rig.server.sql(keys, copy.target)).split()):
-            status = rig.worker.wait_for_status(copy.target, partial(named_among, left), "failed")
-            rig.server.sql(
-                suggested_sql(rig, copy.target, named_among(left, status))[1], copy.target
-            )
-            restart(rig, copy.target)
-        copy.expect_equal(*SHOP_TABLES)
-        rig.server.sql(f"TRUNCATE users CASCADE; {rows}", copy.source)
-        copy.expect_equal(*SHOP_TABLES)
-        assert not ledger(rig, copy.target)
-    # A lookup table needs no privilege.
+        rig.sql(
+            f"CREATE USER {name} PASSWORD '{rig.server.password}';"
+            f"CREATE TABLE {name}_kinds (id int PRIMARY KEY); INSERT INTO {name}_kinds VALUES (1);"
+            f"CREATE TABLE {name} (id int PRIMARY KEY REFERENCES {name}_kinds DEFERRABLE "
+            f"INITIALLY {['IMMEDIATE', 'DEFERRED'][choice]}); GRANT ALL ON {name} TO {name}"
+        )
+        keys = {"connection.username": name, "errors.tolerance": "all"}
+        keys["collection.name.format"] = "${source.table}"
+        rig.produce(name, [event("c", name, ("id", INT, 1))])
+        rig.worker.run(name, whole(rig, f"{name},{name}-other", COPIES | keys))
+        rig.expect(f"TABLE {name}", ["1"])
+        rig.produce(name, [event("c", name, ("id", INT, 2))])
+        rig.sql(suggested_sql(rig, name, "out of order")[choice])
+        restart(rig, name)
+        rig.expect(f"TABLE {name} ORDER BY id", ["1", "2"])
+        assert not ledger(rig, name)
+
+
+def own_triggers(rig: Rig) -> None:
+    """A trigger fires for each row but the one that a foreign key rejects, which is reported."""
     rig.sql(
-        "CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1);"
-        "CREATE TABLE things (id int PRIMARY KEY REFERENCES kinds); GRANT ALL ON things TO dropped"
+        "CREATE TABLE teams (id int PRIMARY KEY); INSERT INTO teams VALUES (1);"
+        "CREATE TABLE players (id int PRIMARY KEY, team int REFERENCES teams);"
+        "CREATE TABLE audit (id int); CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS "
+        "'BEGIN INSERT INTO audit VALUES (NEW.id); RETURN NULL; END';"
+        "CREATE TRIGGER note AFTER INSERT ON players FOR EACH ROW EXECUTE FUNCTION note()"
     )
-    rig.produce("things", [event("c", "things", ("id", INT, 1))])
-    rig.worker.run("things", whole(rig, "things", COPIES | {"connection.username": "dropped"}))
-    rig.expect("TABLE things", ["1"])
-    rig.produce("things", [event("c", "things", ("id", INT, 2))])
-    assert suggested_sql(rig, "things", "out of order")
+    rows = [(1, 1), (2, 9), (3, 1)]
+    rig.produce("players", [event("c", "players", ("id", INT, a), ("team", INT, b)) for a, b in rows])
+    rig.worker.run("players", whole(rig, "players", COPIES))
+    rig.expect("SELECT id FROM players ORDER BY id", ["1", "2", "3"])
+    assert rig.sql("TABLE audit ORDER BY id") == ["1", "3"]
+    expect_ledger(rig, "players", ("players", None, "skipped-rule"))
+
+    rig.sql(
+        "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS "
+        "'BEGIN NEW.team := 1; RETURN NEW; END';"
+        "CREATE TRIGGER touch BEFORE UPDATE ON players FOR EACH ROW EXECUTE FUNCTION touch()"
+    )
+    rig.produce("players", [event("u", "players", ("id", INT, 1), ("team", INT, None))])
+    assert "replica.mode=always" in rig.worker.wait_for_failure("players")
 
 
-def named_among(names: list[str], status: Any) -> str:
-    return next((it for it in names if it in str(status)), "")
+def own_cascade(rig: Rig) -> None:
+    """The sink asks before a delete cascades to a table that it does not write."""
+    for mode, left in (("cascade", []), ("never", []), ("always", ["1"])):
+        name = f"{mode}_homes"
+        rig.sql(
+            f"CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1);"
+            f"CREATE TABLE {mode}_rooms (home int, FOREIGN KEY (home) REFERENCES {name} (id) "
+            f"ON DELETE CASCADE); INSERT INTO {mode}_rooms VALUES (1)"
+        )
+        rig.produce(name, [event("d", name, ("id", INT, 1))])
+        rig.worker.put(name, whole(rig, name, COPIES))
+        assert f"{mode}_rooms" in rig.worker.wait_for_failure(name)
+        assert rig.sql(f"SELECT id FROM {name}") == ["1"]
+        rig.worker.put(name, whole(rig, name, COPIES | {"replica.mode": mode}))
+        rig.expect(f"SELECT id FROM {name}", [])
+        assert rig.sql(f"SELECT home FROM {mode}_rooms") == left
+
+
+def mysql_cascade(rig: Rig) -> None:
+    """The binlog lacks a cascade's changes, so the sink asks even though it writes the child."""
+    rows = "INSERT INTO users (id) VALUES (1), (2); INSERT INTO orders VALUES (1, 1, 1), (2, 2, 1);"
+    copy = Copy(rig, "cascading", SHOP)
+    rig.server.sql(SHOP, copy.target)
+    rig.server.sql(rows, copy.source)
+    copy.start()
+    copy.expect_equal("users", "orders")
+    rig.server.sql("DELETE FROM users WHERE id = 1", copy.source)
+    assert "binlog lacks" in rig.worker.wait_for_failure(copy.target)
+    rig.worker.put(copy.target, copy.sink | {"replica.mode": "cascade"})
+    copy.expect_equal("users", "orders")
+
+
+def documents(rig: Rig) -> None:
+    """The first document does not fix the types, and a field that is gone is cleared."""
+    long, double = {"type": "int64"}, {"type": "double"}
+
+    def produce(key: int, *fields: tuple[str, dict[str, Any], object], more: str = "") -> None:
+        line = f"ottla.whole.document:true{more}\t{json.dumps(struct(('id', INT, key), *fields))}\n"
+        rig.tool("console-producer", "--topic", "docs", *WITH_HEADERS, lines=line)
+
+    def array(items: dict[str, str]) -> dict[str, Any]:
+        return {"type": "array", "items": items}
+
+    produce(1, ("n", INT, 1), ("x", INT, 10), ("late", TEXT, None), ("a", array(INT), [1]))
+    produce(2, ("n", long, 2**40), ("x", double, 9.99), ("e", array(TEXT), []))
+    produce(3, ("n", double, 0.5), ("late", INT, 7), ("a", array(long), [2**40]))
+    produce(4, ("e", array(INT), [5]), ("a", array(double), [1.5]))
+    config = rig.sink("docs", UPSERT | {"auto.create": "true", "auto.evolve": "true"})
+    rig.worker.run("docs", config)
+    rig.expect("SELECT e FROM docs WHERE id IN (2, 4) ORDER BY id", ["[]", "[5]"])
+    rows = rig.sql("SELECT n, x, late + 1 FROM docs WHERE id < 4 ORDER BY id")
+    numbers = [[float(it) for it in row.split("|") if it] for row in rows]
+    assert numbers == [[1, 10], [2**40, 9.99], [0.5, 8]], rows
+
+    wait_for(lambda: is_committed(rig, "docs", "docs"), "the commit", pause=0.3)
+    rig.worker.put("docs", config | {"batch.size": "99"})
+    rig.worker.wait_for_state("docs", "RUNNING")
+    produce(4, ("a", array(double), [1.5]), more=",ottla.removed.field:e")
+    rig.expect("SELECT id FROM docs WHERE e IS NOT NULL", ["2"])
+    rig.sql("ALTER TABLE docs ADD note text; UPDATE docs SET note = 'mine' WHERE id = 4")
+    produce(4, ("n", INT, 4))
+    assert "no field note" in rig.worker.wait_for_failure("docs")
+    rig.worker.put("docs", config | {"fields.whitelist": "n,x,late,a,e"})
+    rig.expect("SELECT note FROM docs WHERE n = 4 AND a IS NULL", ["mine"])
+    assert not ledger(rig, "docs")
 
 
 def unique_values(rig: Rig) -> None:
@@ -385,10 +464,11 @@ def pooler(rig: Rig) -> None:
 
 
 COMMON: list[Callable[[Rig], None]] = [unique_values, migrations, key_collation, inexact_values]
+COMMON += [own_cascade, documents]
 TESTS = {
-    "postgres": [*COMMON, unprivileged_user, postgis, pooler, dumped_schema],
-    "mariadb": [*COMMON, wide_key],
-    "mysql": [*COMMON, wide_key, dumped_schema],
+    "postgres": [*COMMON, own_triggers, unprivileged_user, postgis, pooler, dumped_schema],
+    "mariadb": [*COMMON, mysql_cascade, wide_key],
+    "mysql": [*COMMON, mysql_cascade, wide_key, dumped_schema],
 }
 
 

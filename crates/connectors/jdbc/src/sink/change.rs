@@ -8,12 +8,17 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use ottla_connect_api::{ConnectError, Origin, Record, Result, Schema, SinkRecord, Type, Value};
-use ottla_connector_datum::WHOLE_DOCUMENT;
+use ottla_connector_datum::{REMOVED_FIELD, WHOLE_DOCUMENT};
 use ottla_data::java_text::exact_text;
 
 use super::config::{Flavor, Operation, PkMode, Settings};
 use super::event::{Event, Kind};
 use crate::driver::Table;
+
+/// The events of a trigger, as bits of PostgreSQL's `tgtype`.
+pub(super) const ON_INSERT: u8 = 4;
+pub(super) const ON_DELETE: u8 = 8;
+pub(super) const ON_UPDATE: u8 = 16;
 
 /// The schema parameter in which `column.propagate.source.type` keeps the original name.
 const COLUMN_NAME: &str = "__debezium.source.column.name";
@@ -45,8 +50,14 @@ pub(super) struct Change<'a> {
     pub(super) is_captured: bool,
     /// Also true for CDC rows that only their headers identify, such as those without a schema.
     pub(super) is_from_cdc: bool,
+    /// Whether the source's log lacks the rows that a cascade changes.
+    pub(super) is_from_mysql: bool,
+    /// The events whose triggers the change may fire.
+    pub(super) events: u8,
     /// Whether the row is a whole document, so that columns without a field must be cleared.
     pub(super) is_whole: bool,
+    /// The fields that this update has removed from the document, if its event names them.
+    pub(super) removed: Vec<&'a str>,
     /// Whether the document's own `id` field is shadowed by the key's `id` column.
     pub(super) hides_id: bool,
     pub(super) origin: &'a Origin,
@@ -58,11 +69,22 @@ impl<'a> Change<'a> {
         event: &Event<'a>,
         settings: &'a Settings,
     ) -> Result<Change<'a>> {
-        let is_whole = sunk
-            .record
-            .headers
-            .iter()
-            .any(|header| header.key == WHOLE_DOCUMENT);
+        let header_values = |key: &'static str| {
+            let named = sunk.record.headers.iter().filter(move |it| it.key == key);
+            named.map(|it| &it.data.value)
+        };
+        let is_whole = header_values(WHOLE_DOCUMENT).next().is_some();
+        let connector = event.source.and_then(|source| source.get("connector"));
+        let is_from_mysql = header_values("__debezium.context.connectorName")
+            .chain(connector)
+            .any(|name| matches!(name.as_str(), Some("mysql" | "mariadb")));
+        let events = match event.kind {
+            Kind::Row if event.source.is_some() => ON_INSERT,
+            Kind::Row => ON_INSERT | ON_UPDATE,
+            Kind::Update if settings.operation == Operation::Insert => ON_INSERT,
+            Kind::Update => ON_UPDATE,
+            _ => ON_DELETE,
+        };
         let is_from_cdc = event.is_captured
             || sunk
                 .record
@@ -76,7 +98,12 @@ impl<'a> Change<'a> {
                 key_count,
                 is_captured: event.is_captured,
                 is_from_cdc,
+                is_from_mysql,
+                events,
                 is_whole,
+                removed: header_values(REMOVED_FIELD)
+                    .filter_map(Value::as_str)
+                    .collect(),
                 hides_id: false,
                 origin: &sunk.origin,
             })
@@ -307,7 +334,10 @@ fn select_key_fields<'a>(
 }
 
 fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'a>>> {
-    let own = record.headers.iter().filter(|it| it.key != WHOLE_DOCUMENT);
+    let own = record
+        .headers
+        .iter()
+        .filter(|it| it.key != WHOLE_DOCUMENT && it.key != REMOVED_FIELD);
     let all: Vec<Entry> = own
         .map(|it| Entry::new(&it.key, it.data.schema.as_deref(), &it.data.value))
         .collect();

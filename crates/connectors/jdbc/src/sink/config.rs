@@ -8,6 +8,7 @@ use ottla_connector_datum::Placeholder;
 use super::encoding::Encoding;
 use super::keys::{IGNORED_TUNING_KEYS, PASSTHROUGH};
 use super::naming::{Naming, Rule};
+use super::topics::Subscription;
 use crate::database::{Database, Drivers, table_kinds};
 use crate::dialect::Dialect;
 use crate::driver::TableKind;
@@ -50,8 +51,6 @@ const DEBEZIUM_NAMES: KeyNames = KeyNames {
 pub(super) enum Operation {
     Insert,
     Upsert,
-    /// MySQL's `REPLACE`, which deletes every row that has one of the new row's unique values.
-    Replace,
     Update,
     Delete,
     Truncate,
@@ -69,6 +68,8 @@ pub(super) enum PkMode {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplicaMode {
     Auto,
+    /// Like `Auto`, but deletes always cascade.
+    Cascade,
     Always,
     Never,
 }
@@ -145,7 +146,7 @@ pub(super) struct Settings {
     pub(super) placeholder: Placeholder,
     pub(super) encoding: Option<Encoding>,
     pub(super) replica_mode: ReplicaMode,
-    pub(super) has_several_topics: bool,
+    pub(super) subscription: Subscription,
     pub(super) conflict_timeout: Duration,
     pub(super) adjusts_values: bool,
 }
@@ -240,7 +241,7 @@ impl Settings {
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
             replica_mode: replica_mode(config),
-            has_several_topics: has_several_topics(config),
+            subscription: Subscription::new(config),
             conflict_timeout: config.millis("unique.conflict.timeout.ms"),
             adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
@@ -295,7 +296,7 @@ impl Settings {
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
             replica_mode: replica_mode(config),
-            has_several_topics: has_several_topics(config),
+            subscription: Subscription::new(config),
             conflict_timeout: config.millis("unique.conflict.timeout.ms"),
             adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
@@ -305,16 +306,10 @@ impl Settings {
 fn replica_mode(config: &Config) -> ReplicaMode {
     match config.string("replica.mode") {
         "always" => ReplicaMode::Always,
+        "cascade" => ReplicaMode::Cascade,
         "never" => ReplicaMode::Never,
         _ => ReplicaMode::Auto,
     }
-}
-
-fn has_several_topics(config: &Config) -> bool {
-    config
-        .originals()
-        .get("topics")
-        .is_none_or(|list| list.trim().is_empty() || list.contains(','))
 }
 
 /// Returns how a row is written, where its key comes from, and the key's fields.

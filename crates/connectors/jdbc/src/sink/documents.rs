@@ -1,7 +1,8 @@
 //! Rules for writing whole documents, whose fields and types vary between records.
 //!
-//! A column missing from a document is cleared only if other documents use it. Otherwise it may be
-//! a user-managed column.
+//! A column missing from a document is cleared if the field list includes it, or if documents are
+//! known to use it. Any other column may be the user's own, so the task asks before it clears a
+//! value there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,9 @@ impl DocumentColumns {
         let columns = document
             .entries
             .iter()
-            .filter_map(|entry| find_column(&table.columns, entry.name));
+            .map(|entry| entry.name)
+            .chain(document.removed.iter().copied())
+            .filter_map(|name| find_column(&table.columns, name));
         self.0
             .entry(id.clone())
             .or_default()

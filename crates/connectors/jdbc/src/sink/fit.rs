@@ -547,6 +547,11 @@ impl ValueConverter<'_> {
             Value::Array(items) if *element != SqlType::Json => self.array(inner, items, element),
             _ => Ok(match self.cell(inner, item, element)? {
                 Cell::Null => "NULL".to_owned(),
+                Cell::Integer(number)
+                    if *element == SqlType::Integer(32) && i32::try_from(number).is_err() =>
+                {
+                    return Err(OUT_OF_RANGE);
+                }
                 Cell::Integer(number) => number.to_string(),
                 Cell::Unsigned(number) => number.to_string(),
                 Cell::Float(number) => format!("{number:?}"),

@@ -19,11 +19,11 @@ const OTTLA_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         "replica.mode",
         Text,
-        "When writes bypass foreign keys and PostgreSQL's triggers. Auto is for CDC rows with \
-         foreign keys.",
+        "When writes bypass foreign keys and PostgreSQL's triggers. Auto does so for a CDC row \
+         that they would reject or damage. Cascade also lets every delete cascade.",
     )
     .default("auto")
-    .one_of(&["auto", "always", "never"]),
+    .one_of(&["auto", "cascade", "always", "never"]),
     ConfigKey::new(
         "unique.conflict.timeout.ms",
         Int,

@@ -20,7 +20,7 @@ pub(super) enum Loss {
     CutFraction,
     RemovedNul,
     MergedKeys,
-    EvictedRow,
+    SkippedRule,
     NegativeUnsigned,
     TextAsBytes,
     PaddedBytes,
@@ -76,11 +76,13 @@ impl Loss {
                 "different keys share a row, because the key's collation treats them as equal",
                 format!("give the key a binary collation, {REPLAY_HINT}"),
             ),
-            Loss::EvictedRow => (
-                "evicted-row",
-                "a row was deleted to free a unique value, assuming that a cascade had changed it \
-                 in the source without an event",
-                format!("drop any unique index that the source lacks, and {RESNAPSHOT_HINT}"),
+            Loss::SkippedRule => (
+                "skipped-rule",
+                "a row could be written only as a replica, so the table's triggers, or a foreign \
+                 key that refers to it, did not act",
+                "set replica.mode=always if the source has the same rules; otherwise apply them by \
+                 hand, and keep a trigger on with ALTER TABLE and ENABLE ALWAYS TRIGGER"
+                    .to_owned(),
             ),
             Loss::NegativeUnsigned => (
                 "negative-unsigned",

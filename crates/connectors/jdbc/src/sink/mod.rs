@@ -21,6 +21,7 @@ mod retype;
 mod run;
 mod sql;
 mod structure;
+mod topics;
 mod truncates;
 
 use std::collections::BTreeSet;
@@ -35,18 +36,18 @@ use tokio::time::Instant;
 
 use self::change::Change;
 pub(crate) use self::config::Flavor;
-use self::config::{Operation, ReplicaMode, Settings};
+use self::config::{Operation, Settings};
 use self::conflicts::{Conflicts, EQUAL_KEYS, is_conflict, row_key};
 use self::event::{Event, Kind};
 use self::fit::ValueConverter;
 pub(crate) use self::keys::{confluent_keys, debezium_keys};
 use self::loss::Loss;
 use self::plan::{TableHistory, TransactionPlan, add_table_context};
-use self::replica::{Replica, misses_cascades};
+use self::replica::{Bypass, Replica, violates_foreign_key};
 use self::structure::collation_advice;
-use self::truncates::{Truncates, connect_admin, has_several_partitions, may_be_merged};
+use self::truncates::{Truncates, may_be_merged};
 use crate::database::{Connection, Database, Drivers, config_error};
-use crate::dialect::{Dialect, TableId};
+use crate::dialect::TableId;
 
 pub(crate) struct JdbcSink {
     pub(crate) drivers: Drivers,
@@ -120,8 +121,6 @@ enum Attempt {
     /// Deletes the rows of deferred records first, because they may hold each other's unique
     /// values.
     Reinsert,
-    /// Deletes the rows that hold the record's unique values.
-    Evict,
 }
 
 #[async_trait]
@@ -167,7 +166,10 @@ impl Task {
                     self.database.connect(&self.context).await?
                 }
             };
-            let written = match (self.write(&mut connection, records, attempt).await, records) {
+            let written = self
+                .write_or_bypass(&mut connection, records, attempt)
+                .await;
+            let written = match (written, records) {
                 // The worker splits a rejected batch until the conflicting record is alone.
                 (Err(error), [sunk]) if attempt == Attempt::First && is_conflict(&error) => {
                     self.handle_conflict(&mut connection, sunk, error).await
@@ -203,6 +205,35 @@ impl Task {
         Ok(())
     }
 
+    /// Writes with the target's rules on, and again as a replica if a foreign key rejects CDC rows.
+    async fn write_or_bypass(
+        &mut self,
+        connection: &mut Connection,
+        records: &[SinkRecord],
+        attempt: Attempt,
+    ) -> Result<()> {
+        let written = self.write(connection, records, attempt).await;
+        if self.tables.replica.decisions.is_empty()
+            || !written.as_ref().is_err_and(violates_foreign_key)
+        {
+            return written;
+        }
+
+        connection.command("ROLLBACK").await?;
+        // The worker splits only a new batch that has a bad record.
+        let is_split = records.len() > 1
+            && attempt == Attempt::First
+            && written.is_err_and(|error| error.kind() == ErrorKind::Data);
+        self.tables.replica.bypass = if is_split {
+            Bypass::IfHarmless
+        } else {
+            Bypass::All
+        };
+        let repeated = self.write(connection, records, attempt).await;
+        self.tables.replica.bypass = Bypass::None;
+        repeated
+    }
+
     async fn handle_conflict(
         &mut self,
         connection: &mut Connection,
@@ -230,29 +261,14 @@ impl Task {
                 .write(connection, std::slice::from_ref(sunk), Attempt::First)
                 .await;
         }
-        let is_replica = settings.deletes
-            && change.operation == Operation::Upsert
-            && settings.replica_mode != ReplicaMode::Never;
-        if is_replica
-            && !has_equal_keys
-            && settings.dialect == Dialect::Mysql
-            && misses_cascades(connection, &id, &sunk.record, event.source).await?
-            && connection.describe(&id).await?.is_some_and(|table| change.has_all_columns(&table, settings))
-            // Another partition's row may be the newer one, and no record would restore it.
-            && !has_several_partitions(&connect_admin(&self.context).await?, &sunk.origin.partition.topic).await?
-        {
-            self.context.record(
-                &Loss::EvictedRow.discrepancy(&id, None, settings),
-                &sunk.origin,
-            );
-            return self
-                .write(connection, std::slice::from_ref(sunk), Attempt::Evict)
-                .await;
-        }
         let error = match has_equal_keys {
             true => ConnectError::failed(format!(
                 "{error}; {}",
                 collation_advice(connection, &id, &change, settings.dialect).await?
+            )),
+            false if change.is_from_mysql => ConnectError::data(format!(
+                "{error}; if a cascade in the source has deleted the other row, delete it here \
+                 too, or drop the index"
             )),
             false => error,
         };
@@ -380,17 +396,11 @@ impl Task {
                 }
                 Kind::Truncate if !settings.truncates => Some(Loss::TruncateSkipped),
                 Kind::Truncate => {
-                    let cascades = plan.cascades(connection, id).await?;
+                    let change = Change::from_record(sunk, &event, settings)?;
+                    let cascades = plan.cascades(connection, id, &change).await?;
                     let is_in_doubt = may_be_merged(connection, id, &sunk.record).await?;
                     truncates
-                        .skip_reason(
-                            id,
-                            &settings.naming,
-                            origin,
-                            event.source,
-                            is_in_doubt,
-                            context,
-                        )
+                        .skip_reason(id, settings, origin, event.source, is_in_doubt, context)
                         .await?
                         .or(cascades.then_some(Loss::TruncateWithCascade))
                 }
@@ -409,15 +419,13 @@ impl Task {
             if !conflicts.is_empty() && written_keys.insert(row_key(id, &change)) {
                 conflicts.complete(&row_key(id, &change), &mut change, &settings.placeholder);
             }
-            if attempt == Attempt::Evict {
-                change.operation = Operation::Replace;
-            } else if attempt == Attempt::Reinsert {
+            if attempt == Attempt::Reinsert {
                 if plan.can_replace(connection, id, &change).await? {
                     plan.add(
                         connection,
                         topic,
                         id,
-                        &Change::from_record(
+                        Change::from_record(
                             sunk,
                             &Event {
                                 kind: Kind::Delete,
@@ -431,12 +439,12 @@ impl Task {
                 replacements.push((topic, id.clone(), change));
                 continue;
             }
-            plan.add(connection, topic, id, &change)
+            plan.add(connection, topic, id, change)
                 .await
                 .map_err(|error| add_table_context(id, error))?;
         }
-        for (topic, id, change) in &replacements {
-            plan.add(connection, topic, id, change).await?;
+        for (topic, id, change) in replacements {
+            plan.add(connection, topic, &id, change).await?;
         }
         plan.commit(connection).await?;
         written_keys.iter().for_each(|key| conflicts.resolve(key));

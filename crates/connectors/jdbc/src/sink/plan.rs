@@ -10,12 +10,12 @@ use super::config::{Operation, Settings};
 use super::documents::DocumentColumns;
 use super::fit::ValueConverter;
 use super::loss::Losses;
-use super::replica::{ForeignKeys, Replica, switch_sql};
+use super::replica::{Replica, switch_sql};
 use super::run::ChangeRun;
 use super::structure::SchemaEvolver;
 use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
-use crate::driver::Table;
+use crate::driver::{Table, find_column};
 
 /// What a task remembers about its tables between transactions.
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl<'a> TransactionPlan<'a> {
         connection: &mut Connection,
         topic: &str,
         id: &TableId,
-        change: &Change<'a>,
+        mut change: Change<'a>,
     ) -> Result<()> {
         let TransactionPlan {
             settings,
@@ -69,6 +69,15 @@ impl<'a> TransactionPlan<'a> {
             fitter,
             ..
         } = *self;
+        if change.is_whole {
+            // A null does not show its field's type, so the column waits for a value.
+            let table = describe(&mut self.tables, connection, id).await?;
+            let columns = table.as_ref().map_or(&[][..], |it| it.columns.as_slice());
+            change
+                .entries
+                .retain(|it| !it.value.is_null() || find_column(columns, it.name).is_some());
+        }
+        let (change, is_whole) = (&change, change.is_whole);
         if let Some(run) = self.runs.last_mut().filter(|run| run.takes(id, change))
             && run.push(change, fitter, &mut self.losses).is_ok()
         {
@@ -80,6 +89,7 @@ impl<'a> TransactionPlan<'a> {
             id,
             settings,
             fitter,
+            is_whole,
         }
         .prepare(table, change)
         .await;
@@ -100,14 +110,15 @@ impl<'a> TransactionPlan<'a> {
             replica,
             merging_keys,
         } = &mut *self.history;
-        if change.is_whole {
+        if is_whole {
             documents.see(id, table, change);
         }
-        let foreign_keys = replica
+        let is_delete = matches!(change.operation, Operation::Delete | Operation::Truncate);
+        let rules = replica
             .decide(
                 connection,
                 (id, &*table),
-                change.is_from_cdc,
+                (change, is_delete),
                 settings,
                 context,
             )
@@ -116,17 +127,9 @@ impl<'a> TransactionPlan<'a> {
             || change.operation != Operation::Delete && !merging_keys.contains(id);
         // This ends, because `widen` fails unless the column has changed.
         loop {
-            let mut run = ChangeRun::new(
-                topic,
-                id,
-                table,
-                change,
-                documents,
-                keeps_keys_apart,
-                settings,
-            )?;
+            let mut run = ChangeRun::new(topic, id, table, change, keeps_keys_apart, settings)?;
+            run.rules = rules;
             let Err((at, misfit)) = run.push(change, fitter, &mut self.losses) else {
-                run.foreign_keys = foreign_keys;
                 self.runs.push(run);
                 return Ok(());
             };
@@ -135,6 +138,7 @@ impl<'a> TransactionPlan<'a> {
                 id,
                 settings,
                 fitter,
+                is_whole,
             }
             .widen(table, change, at, misfit)
             .await?;
@@ -146,6 +150,7 @@ impl<'a> TransactionPlan<'a> {
         &mut self,
         connection: &mut Connection,
         id: &TableId,
+        change: &Change<'_>,
     ) -> Result<bool> {
         let Some(table) = describe(&mut self.tables, connection, id).await? else {
             return Ok(false);
@@ -153,7 +158,13 @@ impl<'a> TransactionPlan<'a> {
         let decided = self
             .history
             .replica
-            .decide(connection, (id, &*table), true, self.settings, self.context)
+            .decide(
+                connection,
+                (id, &*table),
+                (change, true),
+                self.settings,
+                self.context,
+            )
             .await;
         decided.map_err(|error| add_table_context(id, error))?;
         Ok(table.may_have_rules
@@ -175,11 +186,16 @@ impl<'a> TransactionPlan<'a> {
             return Ok(false);
         };
         let is_complete = change.has_all_columns(table, self.settings);
-        Ok(is_complete && !self.cascades(connection, id).await?)
+        Ok(is_complete && !self.cascades(connection, id, change).await?)
     }
 
     pub(super) async fn commit(mut self, connection: &mut Connection) -> Result<()> {
         let (dialect, mut is_off, mut written) = (self.settings.dialect, false, Ok(()));
+        for run in &mut self.runs {
+            run.check_cleared(connection, &self.history.documents)
+                .await?;
+        }
+
         // SQLite waits for other writers only if the write lock is taken at `BEGIN`.
         connection
             .command(if dialect == Dialect::Sqlite {
@@ -189,7 +205,7 @@ impl<'a> TransactionPlan<'a> {
             })
             .await?;
         for run in &mut self.runs {
-            if is_off != (run.foreign_keys == ForeignKeys::TurnedOff) {
+            if is_off != run.rules.are_off {
                 is_off = !is_off;
                 connection.command(switch_sql(dialect, is_off)).await?;
             }
@@ -201,13 +217,13 @@ impl<'a> TransactionPlan<'a> {
                 break;
             }
         }
-        // After any other error the caller drops the connection.
+        // After a retriable error the caller drops the connection.
         if is_off
             && dialect == Dialect::Mysql
             && written
                 .as_ref()
                 .err()
-                .is_none_or(|error| error.kind() == ErrorKind::Data)
+                .is_none_or(|error| error.kind() != ErrorKind::Retriable)
         {
             connection.command(switch_sql(dialect, false)).await?;
         }

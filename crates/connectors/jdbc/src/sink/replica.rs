@@ -1,17 +1,23 @@
 //! Decides whether the target's foreign keys and triggers apply to a write.
 //!
 //! The topics of two tables have no common order. So a child row can arrive before its parent, and
-//! a cascade can delete rows that the source had already moved to another parent.
+//! a cascade can delete rows that the source had already moved to another parent. By default a CDC
+//! row is written with the rules on, and as a replica only if they would reject or damage it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_connect_api::{ConnectError, Context, ErrorKind, Record, Result, Value};
+use ottla_connect_api::{ConnectError, Context, ErrorKind, Result};
 
+use super::change::{Change, ON_DELETE, ON_INSERT, ON_UPDATE};
 use super::config::{ReplicaMode, Settings};
-use super::truncates::{MAX_TABLES, has_cascade};
+use super::truncates::MAX_TABLES;
 use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Table, TableKind};
+
+/// Marks a `BEFORE UPDATE` trigger that assigns a column, such as the time of the last change.
+const OVERWRITES: u8 = 1;
+const RUNS_AFTER: u8 = 2;
 
 /// Whether a session can turn foreign keys off.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,13 +27,21 @@ enum Privilege {
     Denied,
 }
 
-#[derive(Clone, PartialEq, Eq)]
-pub(super) enum ForeignKeys {
-    /// The session's own setting applies.
-    Unchanged,
-    TurnedOff,
-    /// They cannot be turned off, so a violation fails the task with this advice.
-    Enforced(String),
+/// Which tables a write may treat as a replica does, because a foreign key has rejected it once.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Bypass {
+    #[default]
+    None,
+    /// Those where this skips no rule. If that is not enough, the worker splits the batch.
+    IfHarmless,
+    All,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Rules {
+    pub(super) are_off: bool,
+    /// The events for which a trigger or a foreign key of the user's own does not act.
+    pub(super) skipped: u8,
 }
 
 /// What a task has learned on its current connection.
@@ -36,8 +50,11 @@ pub(super) struct Replica {
     privilege: Option<Privilege>,
     /// The tables that have had CDC rows. A tombstone alone does not always show where it is from.
     replicated: BTreeSet<TableId>,
-    /// Valid for one `put`, because foreign keys can be added at any time.
-    pub(super) decisions: BTreeMap<TableId, ForeignKeys>,
+    /// The table names that the sink's topics suggest, in lower case.
+    subscribed: BTreeSet<String>,
+    pub(super) bypass: Bypass,
+    /// For deletes and for other writes. Valid for one transaction, as rules change at any time.
+    pub(super) decisions: BTreeMap<(TableId, bool), Rules>,
 }
 
 impl Replica {
@@ -45,83 +62,144 @@ impl Replica {
         &mut self,
         connection: &mut Connection,
         (id, table): (&TableId, &Table),
-        is_from_cdc: bool,
+        (change, is_delete): (&Change<'_>, bool),
         settings: &Settings,
         context: &Context,
-    ) -> Result<ForeignKeys> {
-        let (dialect, is_forced) = (
-            settings.dialect,
-            settings.replica_mode == ReplicaMode::Always,
-        );
+    ) -> Result<Rules> {
+        let (dialect, mode) = (settings.dialect, settings.replica_mode);
+        let is_forced = mode == ReplicaMode::Always;
         let applies = is_forced
-            || settings.replica_mode == ReplicaMode::Auto
-                && (is_from_cdc || self.replicated.contains(id));
+            || mode != ReplicaMode::Never && (change.is_from_cdc || self.replicated.contains(id));
         // A view may need its triggers to be written at all.
         if !applies || !table.may_have_rules || table.kind == TableKind::View {
-            return Ok(ForeignKeys::Unchanged);
-        } else if let Some(known) = self.decisions.get(id) {
-            return Ok(known.clone());
+            return Ok(Rules::default());
+        } else if let Some(known) = self.decisions.get(&(id.clone(), is_delete)) {
+            return Ok(*known);
         }
+
         let privilege = match self.privilege {
             Some(known) => known,
             None => *self
                 .privilege
                 .insert(find_privilege(connection, dialect).await?),
         };
-        let keys = if privilege == Privilege::AlreadyOff {
-            Vec::new()
-        } else {
-            foreign_keys(connection, id, dialect).await?
-        };
-        let decision = match privilege {
-            Privilege::Granted if is_forced || dialect == Dialect::Mysql || !keys.is_empty() => {
-                ForeignKeys::TurnedOff
+        if privilege == Privilege::AlreadyOff && dialect != Dialect::Mysql {
+            return Ok(Rules::default());
+        }
+        let is_granted = privilege == Privilege::Granted;
+        let keys = foreign_keys(connection, id, dialect).await?;
+        let has_keys = !keys.is_empty() || dialect == Dialect::Mysql && is_granted;
+        let mut flags = 0;
+        if dialect == Dialect::Postgres {
+            for text in triggers(connection, id, dialect, 1).await? {
+                flags |= text.parse::<u8>().unwrap_or(0);
             }
-            Privilege::Denied
-                if !keys.is_empty()
-                    || is_forced && !triggers(connection, id, dialect).await?.is_empty() =>
+        }
+
+        let mut rules = Rules::default();
+        if is_forced {
+            rules.are_off = has_keys || flags != 0;
+        } else if has_keys {
+            let events = if is_delete {
+                ON_DELETE
+            } else {
+                ON_INSERT | ON_UPDATE
+            };
+            rules.skipped = flags & events;
+            if is_delete {
+                self.check_delete(connection, id, change, &mut rules, settings, context)
+                    .await?;
+            } else if flags & OVERWRITES != 0
+                && is_granted
+                && change.has_all_columns(table, settings)
             {
-                let advice = advice(connection, &keys, dialect).await?;
-                // With one topic, the other table may be a lookup table that never changes.
-                if is_forced
-                    || settings.has_several_topics
-                    || settings.deletes && has_cascade(connection, id, dialect).await?
-                {
-                    let cause = "its foreign keys, cascades or triggers would reject or change \
-                                 rows that arrive out of order";
-                    return Err(ConnectError::failed(format!("{cause}; {advice}")));
+                if flags & RUNS_AFTER != 0 {
+                    return Err(ConnectError::failed(
+                        "one trigger would overwrite a value of the source, and another may have \
+                         to fire; set replica.mode=always to skip them all, or never to fire them",
+                    ));
                 }
-                ForeignKeys::Enforced(advice)
+                rules.are_off = true;
             }
-            _ => ForeignKeys::Unchanged,
-        };
+            rules.are_off |= self.bypass == Bypass::All
+                || self.bypass == Bypass::IfHarmless && is_granted && rules.skipped == 0;
+        }
+        if !rules.are_off {
+            rules.skipped = 0;
+        } else if !is_granted {
+            let advice = advice(connection, &keys, dialect).await?;
+            return Err(ConnectError::failed(format!(
+                "its foreign keys, cascades or triggers would reject or change rows that arrive \
+                 out of order; {advice}"
+            )));
+        }
+
         if self.replicated.len() >= MAX_TABLES {
             self.replicated.clear();
         }
-        let is_settled =
-            dialect == Dialect::Postgres && (is_forced || privilege == Privilege::AlreadyOff);
-        if self.replicated.insert(id.clone()) && !is_settled {
-            let names = triggers(connection, id, dialect).await?.join(", ");
-            let effect = match (dialect, &decision) {
-                (Dialect::Postgres, ForeignKeys::TurnedOff) => {
-                    "do not fire, as on a replica; set replica.mode=always to confirm that, or use \
-                     ALTER TABLE with ENABLE ALWAYS TRIGGER"
-                }
-                (Dialect::Postgres, _) => {
-                    "fire for CDC rows; if the source has them too, set replica.mode=always, or \
-                     the copy can differ"
-                }
-                _ => {
-                    "fire for CDC rows; if the source has them too, remove them with DROP TRIGGER, \
-                     or the copy can differ"
-                }
+        let is_postgres = dialect == Dialect::Postgres;
+        if self.replicated.insert(id.clone()) && !(is_postgres && rules.are_off) {
+            let names = triggers(connection, id, dialect, 0).await?.join(", ");
+            let fix = if is_postgres {
+                "set replica.mode=always"
+            } else {
+                "remove them with DROP TRIGGER"
             };
             if !names.is_empty() {
-                context.warn(&format!("the triggers of {id} ({names}) {effect}"));
+                context.warn(&format!(
+                    "the triggers of {id} ({names}) fire for CDC rows; if the source has them \
+                     too, {fix}, or the copy can differ"
+                ));
             }
         }
-        self.decisions.insert(id.clone(), decision.clone());
-        Ok(decision)
+        self.decisions.insert((id.clone(), is_delete), rules);
+        Ok(rules)
+    }
+
+    /// Turns a cascade off if the source's own events will change the child rows. Fails if only the
+    /// user can tell whether it should act.
+    async fn check_delete(
+        &mut self,
+        connection: &mut Connection,
+        id: &TableId,
+        change: &Change<'_>,
+        rules: &mut Rules,
+        settings: &Settings,
+        context: &Context,
+    ) -> Result<()> {
+        for child in children(connection, id, settings.dialect).await? {
+            if child.cascades && settings.replica_mode == ReplicaMode::Cascade {
+                rules.skipped |= ON_DELETE;
+                continue;
+            } else if !child.cascades && self.bypass == Bypass::None {
+                continue;
+            }
+
+            let name = child.id.name().to_lowercase();
+            if !child.is_itself && !self.subscribed.contains(&name) {
+                self.subscribed = subscribed_tables(settings, context).await?;
+            }
+            let is_written = child.is_itself || self.subscribed.contains(&name);
+            let cause = match (is_written, child.cascades) {
+                (true, true) if change.is_from_mysql => "whose changes MySQL's binlog lacks",
+                (true, _) => {
+                    rules.are_off |= child.cascades;
+                    continue;
+                }
+                _ if !has_rows(connection, &child.id, settings.dialect).await? => continue,
+                (false, true) => "which this sink does not seem to write",
+                (false, false) => {
+                    rules.skipped |= ON_DELETE;
+                    continue;
+                }
+            };
+            return Err(ConnectError::failed(format!(
+                "a delete would cascade to {}, {cause}; set replica.mode=cascade to let it, always \
+                 to keep those rows, or never to enforce every foreign key",
+                child.id
+            )));
+        }
+        Ok(())
     }
 
     /// Returns whether deleting rows would change another table.
@@ -131,10 +209,97 @@ impl Replica {
         id: &TableId,
         dialect: Dialect,
     ) -> Result<bool> {
-        let is_off = self.privilege == Some(Privilege::AlreadyOff)
-            || self.decisions.get(id) == Some(&ForeignKeys::TurnedOff);
-        Ok(!is_off && has_cascade(connection, id, dialect).await?)
+        let rules = self.decisions.get(&(id.clone(), true));
+        if self.privilege == Some(Privilege::AlreadyOff) || rules.is_some_and(|it| it.are_off) {
+            return Ok(false);
+        }
+        let children = children(connection, id, dialect).await?;
+        Ok(children.iter().any(|it| it.cascades && !it.is_itself))
     }
+}
+
+pub(super) fn violates_foreign_key(error: &ConnectError) -> bool {
+    let message = error.to_string().to_lowercase();
+    let signs = ["foreign key constraint", "(sqlstate 23503)"];
+    error.kind() != ErrorKind::Retriable && signs.iter().any(|sign| message.contains(sign))
+}
+
+/// A table with a foreign key to the one that is written.
+struct Child {
+    id: TableId,
+    /// Whether a delete of the parent deletes or changes its rows.
+    cascades: bool,
+    is_itself: bool,
+}
+
+async fn children(
+    connection: &mut Connection,
+    id: &TableId,
+    dialect: Dialect,
+) -> Result<Vec<Child>> {
+    let name = dialect.string(id.name());
+    // Each row has a digit for `cascades`, one for `is_itself`, and the quoted name.
+    let query = match dialect {
+        Dialect::Postgres => format!(
+            "SELECT concat((confdeltype IN ('c', 'n', 'd'))::int, (conrelid = confrelid)::int,
+                 coalesce(pg_partition_root(conrelid), conrelid::regclass))
+             FROM pg_constraint WHERE confrelid = ANY ({})",
+            with_partitions(id)
+        ),
+        Dialect::Mysql => format!(
+            "SELECT CONCAT(delete_rule NOT IN ('RESTRICT', 'NO ACTION'),
+                 constraint_schema = unique_constraint_schema AND table_name = referenced_table_name,
+                 '`', REPLACE(constraint_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`')
+             FROM information_schema.referential_constraints
+             WHERE unique_constraint_schema = {} AND referenced_table_name = {name}",
+            mysql_database(id)
+        ),
+        Dialect::Sqlite => format!(
+            "SELECT (k.on_delete NOT IN ('RESTRICT', 'NO ACTION')) || (t.name = {name} COLLATE NOCASE)
+                 || '`' || replace(t.name, '`', '``') || '`'
+             FROM pragma_foreign_keys p, sqlite_master t, pragma_foreign_key_list(t.name) k
+             WHERE p.foreign_keys AND t.type = 'table' AND k.`table` = {name} COLLATE NOCASE"
+        ),
+    };
+    let child = |row: &String| {
+        let (digits, name) = row.split_at_checked(2)?;
+        Some(Child {
+            id: TableId::parse(name),
+            cascades: digits.starts_with('1'),
+            is_itself: digits.ends_with('1'),
+        })
+    };
+    let rows = connection.texts(&query, 0).await?;
+    Ok(rows.iter().filter_map(child).collect())
+}
+
+fn mysql_database(id: &TableId) -> String {
+    id.qualifier().map_or_else(
+        || "DATABASE()".to_owned(),
+        |database| Dialect::Mysql.string(database),
+    )
+}
+
+/// A table that the user may not read counts as having rows.
+async fn has_rows(connection: &mut Connection, id: &TableId, dialect: Dialect) -> Result<bool> {
+    let query = format!("SELECT 1 FROM {} LIMIT 1", id.quoted(dialect));
+    match connection.texts(&query, 0).await {
+        Ok(rows) => Ok(!rows.is_empty()),
+        Err(error) if error.kind() == ErrorKind::Retriable => Err(error),
+        Err(_) => connection.command("ROLLBACK").await.map(|()| true),
+    }
+}
+
+/// A table's name can come from the events or from a transform. It is then usually the last part of
+/// the topic's name.
+async fn subscribed_tables(settings: &Settings, context: &Context) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for topic in settings.subscription.topics(context).await? {
+        let named = settings.naming.table_of(&topic, None);
+        names.extend(named.map(|id| id.name().to_lowercase()));
+        names.extend(topic.rsplit('.').next().map(str::to_lowercase));
+    }
+    Ok(names)
 }
 
 /// Returns the statement that turns foreign keys off or on. On PostgreSQL it also affects triggers,
@@ -146,40 +311,6 @@ pub(super) fn switch_sql(dialect: Dialect, is_off: bool) -> &'static str {
         (_, true) => "SET foreign_key_checks = 0",
         (_, false) => "SET foreign_key_checks = 1",
     }
-}
-
-/// Returns whether a MySQL table may have rows that a cascade has changed in a MySQL source. The
-/// binlog lacks those changes, so no record will ever free the rows' unique values.
-pub(super) async fn misses_cascades(
-    connection: &mut Connection,
-    id: &TableId,
-    record: &Record,
-    source: Option<&Value>,
-) -> Result<bool> {
-    let header = record
-        .headers
-        .iter()
-        .find(|header| header.key == "__debezium.context.connectorName")
-        .map(|header| &header.data.value);
-    let is_from_mysql = matches!(
-        source
-            .and_then(|source| source.get("connector"))
-            .or(header)
-            .and_then(Value::as_str),
-        Some("mysql" | "mariadb")
-    );
-    let created = connection
-        .texts(
-            &format!("SHOW CREATE TABLE {}", id.quoted(Dialect::Mysql)),
-            1,
-        )
-        .await?
-        .concat();
-    Ok(is_from_mysql
-        && created.lines().any(|line| {
-            line.contains(" FOREIGN KEY ")
-                && (line.contains(" CASCADE") || line.contains(" SET NULL"))
-        }))
 }
 
 async fn find_privilege(connection: &mut Connection, dialect: Dialect) -> Result<Privilege> {
@@ -237,32 +368,34 @@ async fn foreign_keys(
     connection.texts(&query, 0).await
 }
 
+/// Column 0 has the triggers' names. On PostgreSQL, column 1 has their events and flags.
 async fn triggers(
     connection: &mut Connection,
     id: &TableId,
     dialect: Dialect,
+    column: usize,
 ) -> Result<Vec<String>> {
-    let name = dialect.string(id.name());
     let query = match dialect {
-        Dialect::Postgres => {
-            format!(
-                "SELECT DISTINCT tgname FROM pg_trigger WHERE NOT tgisinternal AND tgenabled = 'O' \
-                 AND tgrelid = ANY ({})",
-                with_partitions(id)
-            )
-        }
+        // In `tgtype`, 60 covers the events, 2 is BEFORE, and 19 is BEFORE UPDATE FOR EACH ROW.
+        Dialect::Postgres => format!(
+            "SELECT DISTINCT tgname, ((tgtype & 60) + CASE WHEN tgtype & 2 = 0 THEN {RUNS_AFTER}
+                 WHEN tgtype = 19 AND (proname = 'moddatetime'
+                     OR prosrc ~* '(?w)(^|;|begin|then|else)[[:space:]]*new[.][^ ]+ *:?=') THEN {OVERWRITES}
+                 ELSE 0 END)::text
+             FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
+             WHERE NOT tgisinternal AND tgenabled = 'O' AND tgrelid = ANY ({})",
+            with_partitions(id)
+        ),
         Dialect::Mysql => format!(
             "SELECT trigger_name FROM information_schema.triggers WHERE event_object_schema = {} \
-             AND event_object_table = {name}",
-            id.qualifier().map_or_else(
-                || "DATABASE()".to_owned(),
-                |database| dialect.string(database)
-            )
+             AND event_object_table = {}",
+            mysql_database(id),
+            dialect.string(id.name())
         ),
         // No CDC source reads SQLite, so its triggers are not copies of the source's.
         Dialect::Sqlite => return Ok(Vec::new()),
     };
-    connection.texts(&query, 0).await
+    connection.texts(&query, column).await
 }
 
 async fn advice(connection: &mut Connection, drops: &[String], dialect: Dialect) -> Result<String> {

@@ -12,7 +12,13 @@ use crate::driver::{Column, SqlType};
 const MAX_INDEXED_CHARS: usize = 768;
 
 /// Returns a larger type of the same kind that holds the entry's value and every existing one.
-pub(super) fn wider_type(entry: &Entry, column: &Column, dialect: Dialect) -> Option<String> {
+/// In a whole document, all numbers are of one kind.
+pub(super) fn wider_type(
+    entry: &Entry,
+    column: &Column,
+    is_whole: bool,
+    dialect: Dialect,
+) -> Option<String> {
     let is_mysql = dialect == Dialect::Mysql;
     let datum = Datum::from_value(entry.schema, &entry.value)?;
     let decimal = |whole_digits: i64, old_scale: i32| {
@@ -27,6 +33,16 @@ pub(super) fn wider_type(entry: &Entry, column: &Column, dialect: Dialect) -> Op
     let name = match (&column.ty, &datum) {
         (SqlType::Integer(_), Datum::Integer(_)) => "BIGINT",
         (SqlType::Integer(_), Datum::Decimal(_)) => return decimal(20, 0),
+        (SqlType::Integer(_), Datum::Float(..)) if is_whole && column.range.is_some() => {
+            "DOUBLE PRECISION"
+        }
+        (SqlType::Integer(_), _) if is_whole => return decimal(20, 0),
+        (SqlType::Float64, _) if is_whole && !is_mysql => "DECIMAL",
+        (SqlType::Array(element), _)
+            if is_whole && matches!(**element, SqlType::Integer(_) | SqlType::Float64) =>
+        {
+            "DECIMAL[]"
+        }
         (SqlType::Decimal(Some((precision, scale))), _) => {
             // 65 digits stand for an unknown precision, and strict mode rejects an overflow.
             let whole_digits = if *precision == 65 {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ottla_connect_api::{ConnectError, ErrorKind, Origin, Result};
+use ottla_connect_api::{ConnectError, ErrorKind, Origin, Result, Value};
 use ottla_connector_datum::debezium_name;
 use ottla_connector_datum::time::Moment;
 
@@ -12,7 +12,7 @@ use super::conflicts::{EQUAL_KEYS, OTHER_KEY, is_conflict};
 use super::documents::{self, DocumentColumns};
 use super::fit::{ConvertError, ValueConverter, check_numeric_text};
 use super::loss::{Loss, Losses};
-use super::replica::ForeignKeys;
+use super::replica::Rules;
 use super::sql::{ColumnRole, StatementLayout, TargetColumn};
 use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
@@ -32,7 +32,7 @@ pub(super) struct ChangeRun<'a> {
     /// Required columns that have no field in the records' schema.
     unfilled: Vec<String>,
     is_from_cdc: bool,
-    pub(super) foreign_keys: ForeignKeys,
+    pub(super) rules: Rules,
     rows: Vec<Row>,
     origins: Vec<&'a Origin>,
 }
@@ -44,7 +44,6 @@ impl<'a> ChangeRun<'a> {
         id: &TableId,
         table: &Table,
         change: &Change<'a>,
-        known: &DocumentColumns,
         keeps_keys_apart: bool,
         settings: &'a Settings,
     ) -> Result<ChangeRun<'a>> {
@@ -97,13 +96,11 @@ impl<'a> ChangeRun<'a> {
                 && !is_filled(column)
                 && settings.fields.includes_column(topic, &column.name)
         };
-        let left = table
+        let cleared = table
             .columns
             .iter()
             .filter(is_left)
-            .map(|column| column.name.clone());
-        let cleared = left
-            .filter(|name| settings.fields.has_include_list() || known.has(id, name))
+            .map(|column| column.name.clone())
             .collect();
         Ok(ChangeRun {
             settings,
@@ -121,7 +118,7 @@ impl<'a> ChangeRun<'a> {
                 keeps_keys_apart,
             },
             is_from_cdc: change.is_from_cdc,
-            foreign_keys: ForeignKeys::Unchanged,
+            rules: Rules::default(),
             rows: Vec::new(),
             origins: Vec::new(),
         })
@@ -149,6 +146,34 @@ impl<'a> ChangeRun<'a> {
             && targets.iter().enumerate().all(is_same)
             && (self.is_whole, self.is_from_cdc) == (change.is_whole, change.is_from_cdc)
             && self.is_in_utc == has_instant(targets, change)
+            && change.removed.is_empty()
+    }
+
+    /// Fails if the run would clear a value in a column that may be the user's own.
+    pub(super) async fn check_cleared(
+        &mut self,
+        connection: &mut Connection,
+        known: &DocumentColumns,
+    ) -> Result<()> {
+        let (settings, layout) = (self.settings, &mut self.layout);
+        let is_field =
+            |name: &String| settings.fields.has_include_list() || known.has(&layout.table, name);
+        let (fields, unknown): (Vec<_>, Vec<_>) =
+            layout.cleared.iter().cloned().partition(is_field);
+        layout.cleared = fields;
+        if unknown.is_empty() || !matches!(self.operation, Operation::Upsert | Operation::Update) {
+            return Ok(());
+        }
+
+        let query = layout.find_value(&unknown, &self.rows);
+        match connection.texts(&query, 0).await?.pop() {
+            None => Ok(()),
+            Some(name) => Err(ConnectError::failed(format!(
+                "a document has no field {name}, but its row in {} has a value there; set {}, and \
+                 include {name} to clear it, or leave it out to keep it",
+                layout.table, settings.words.field_list
+            ))),
+        }
     }
 
     /// Adds a row. The error has the index of the entry that does not fit its column.
@@ -170,6 +195,18 @@ impl<'a> ChangeRun<'a> {
                 ColumnRole::NoLabel => Ok((Cell::Integer(1), None)),
                 ColumnRole::Given if column.is_computed && at >= change.key_count => {
                     Ok((Cell::Null, None))
+                }
+                // SQLite cannot widen a column, but keeps a fraction in one for integers.
+                ColumnRole::Given
+                    if change.is_whole
+                        && self.settings.dialect == Dialect::Sqlite
+                        && matches!(
+                            (&column.ty, &*entry.value),
+                            (SqlType::Integer(_), Value::Float64(_))
+                        ) =>
+                {
+                    let cell = fitter.cell(entry.schema, &entry.value, &SqlType::Float64);
+                    cell.map(|cell| (cell, None))
                 }
                 ColumnRole::Given if adjusts => {
                     fitter.adjust(entry, column, change.is_captured, self.is_in_utc)
@@ -193,6 +230,9 @@ impl<'a> ChangeRun<'a> {
         }
         if change.hides_id {
             losses.add(Loss::HiddenId, self.table(), Some("id"), change.origin);
+        }
+        if self.rules.skipped & change.events != 0 {
+            losses.add(Loss::SkippedRule, self.table(), None, change.origin);
         }
         self.rows.push(row);
         self.origins.push(change.origin);
@@ -356,12 +396,6 @@ impl<'a> ChangeRun<'a> {
                 ""
             };
             ConnectError::data(format!("{message}{advice}"))
-        } else if let ForeignKeys::Enforced(advice) = &self.foreign_keys
-            && (message.contains("(SQLSTATE 23503)") || message.contains("FOREIGN KEY"))
-        {
-            ConnectError::failed(format!(
-                "{message}, as rows of different tables arrive out of order; {advice}"
-            ))
         } else if message.contains("0x00 (SQLSTATE 22021)")
             || message.contains("escape sequence (SQLSTATE 22P05)")
         {

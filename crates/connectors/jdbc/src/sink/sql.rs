@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::fmt::Write;
 
+use ottla_connector_datum::hex;
+
 use super::config::Operation;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, Statement};
@@ -38,6 +40,22 @@ impl TargetColumn<'_> {
 
     fn is_assigned(&self) -> bool {
         !self.column.is_computed && !self.column.is_identity && self.role != ColumnRole::Unavailable
+    }
+}
+
+pub(super) fn literal(cell: &Cell, dialect: Dialect) -> String {
+    match cell {
+        Cell::Null => "NULL".to_owned(),
+        // PostgreSQL converts only a string to any type, such as a boolean.
+        Cell::Integer(number) if dialect != Dialect::Sqlite => format!("'{number}'"),
+        Cell::Integer(number) => number.to_string(),
+        Cell::Unsigned(number) => number.to_string(),
+        Cell::Float(number) => format!("'{number:?}'"),
+        Cell::Text(text) => dialect.string(text),
+        Cell::Bytes(bytes) if dialect == Dialect::Postgres => {
+            dialect.string(&format!("\\x{}", hex::encode(bytes)))
+        }
+        Cell::Bytes(bytes) => format!("X'{}'", hex::encode(bytes)),
     }
 }
 
@@ -104,6 +122,27 @@ impl StatementLayout<'_> {
             sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)),
             parameters: Vec::new(),
         }
+    }
+
+    /// Returns a query for the name of one of `columns` that has a value in one of the rows.
+    pub(super) fn find_value(&self, columns: &[String], rows: &[Row]) -> String {
+        let dialect = self.dialect;
+        let case = |name: &String| {
+            let (column, text) = (dialect.quote(name), dialect.string(name));
+            format!(" WHEN {column} IS NOT NULL THEN {text}")
+        };
+        let key = |row: &Row| {
+            let cells = row[..self.key_count].iter();
+            Vec::from_iter(cells.map(|cell| literal(cell, dialect))).join(",")
+        };
+        format!(
+            "SELECT name FROM (SELECT CASE{} END AS name FROM {} WHERE ({}) IN (({}))) found \
+             WHERE name IS NOT NULL LIMIT 1",
+            String::from_iter(columns.iter().map(case)),
+            self.table.quoted(dialect),
+            Vec::from_iter(self.keys().iter().map(|it| self.name(it))).join(","),
+            Vec::from_iter(rows.iter().map(key)).join("),(")
+        )
     }
 
     /// Returns the key columns that need an exact comparison besides their own, with their indexes.
@@ -208,11 +247,6 @@ impl StatementLayout<'_> {
     }
 
     fn insert(&self, rows: Vec<Row>, operation: Operation) -> Statement {
-        let verb = if operation == Operation::Replace {
-            "REPLACE"
-        } else {
-            "INSERT"
-        };
         let names: Vec<String> = self
             .targets
             .iter()
@@ -225,7 +259,7 @@ impl StatementLayout<'_> {
             ""
         };
         let mut sql = self.sql(format!(
-            "{verb} INTO {} ({}){overriding} VALUES (",
+            "INSERT INTO {} ({}){overriding} VALUES (",
             self.table.quoted(self.dialect),
             names.join(",")
         ));

@@ -5,16 +5,17 @@
 //! Differs: columns for CDC rows are nullable and have no default. Debezium's schemas report a
 //! function default as zero, and no event signals a dropped constraint.
 
-use ottla_connect_api::{ConnectError, ErrorKind, Logical, Result, Schema, Type};
-use ottla_connector_datum::{debezium_name, hex, is_placeholder_default};
+use ottla_connect_api::{ConnectError, ErrorKind, Logical, Result, Schema, Type, Value};
+use ottla_connector_datum::{debezium_name, is_placeholder_default};
 
 use super::change::{Change, Entry};
 use super::config::{KeyNames, Operation, Settings};
 use super::fit::{ConvertError, ValueConverter};
 use super::retype::{Alteration, alter_sql, wider_type};
+use super::sql::literal;
 use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Cell, Column, SqlType, Table, TableKind, find_column};
+use crate::driver::{Column, SqlType, Table, TableKind, find_column};
 
 /// InnoDB's limit for all columns of a key.
 const MAX_KEY_BYTES: usize = 3072;
@@ -26,6 +27,8 @@ pub(super) struct SchemaEvolver<'a> {
     pub(super) id: &'a TableId,
     pub(super) settings: &'a Settings,
     pub(super) fitter: &'a ValueConverter<'a>,
+    /// Whether the change is a document, whose schema says nothing about later ones.
+    pub(super) is_whole: bool,
 }
 
 impl SchemaEvolver<'_> {
@@ -117,20 +120,17 @@ impl SchemaEvolver<'_> {
         };
         let can_alter =
             dialect != Dialect::Sqlite && table.kind != TableKind::View && entry.schema.is_some();
-        if change.is_whole {
-            message += WIDEN_COLUMN_HINT;
-        } else if let Some(ty) =
-            wider_type(entry, &column, dialect).filter(|_| can_alter && misfit.is_about_size())
+        if let Some(ty) = wider_type(entry, &column, change.is_whole, dialect)
+            .filter(|_| can_alter && misfit.is_about_size())
         {
-            let sql = alter_sql(
-                self.connection,
-                self.id,
-                &column.name,
-                Alteration::Widen(&ty),
-                dialect,
-            )
-            .await?;
-            if self.settings.evolves && change.is_captured {
+            // A cast through text never rounds, even if another task has just chosen a wider type.
+            let how = if change.is_whole && dialect == Dialect::Postgres {
+                Alteration::Convert(&ty)
+            } else {
+                Alteration::Widen(&ty)
+            };
+            let sql = alter_sql(self.connection, self.id, &column.name, how, dialect).await?;
+            if self.settings.evolves && (change.is_captured || change.is_whole) {
                 match self
                     .alter(&sql, |table| {
                         find_column(&table.columns, entry.name) != Some(&column)
@@ -146,6 +146,8 @@ impl SchemaEvolver<'_> {
                 }
             }
             message += &format!("; run: {sql}; then restart the task");
+        } else if change.is_whole {
+            message += WIDEN_COLUMN_HINT;
         } else if can_alter
             && change.is_captured
             && let Some(ty) = other_type(entry, &column, is_key, dialect)
@@ -322,6 +324,11 @@ impl SchemaEvolver<'_> {
             .check_name(entry.name)
             .map_err(ConnectError::failed)?;
         let (mut ty, mut type_name) = column_type(schema, key_bytes, self.settings.dialect);
+        let is_untyped =
+            matches!(&*entry.value, Value::Array(items) if items.iter().all(Value::is_null));
+        if self.is_whole && is_untyped && self.settings.dialect == Dialect::Postgres {
+            (ty, type_name) = (SqlType::Json, "JSONB".to_owned());
+        }
         let spatial = debezium_name(schema).and_then(|name| name.strip_prefix("data.geometry."));
         if let (Dialect::Postgres, Some(name @ ("Geometry" | "Geography"))) =
             (self.settings.dialect, spatial)
@@ -362,21 +369,8 @@ impl SchemaEvolver<'_> {
                 entry.name
             ))
         };
-        let literal = match self
-            .fitter
-            .cell(entry.schema, default, &ty)
-            .map_err(unusable)?
-        {
-            Cell::Null => "NULL".to_owned(),
-            Cell::Integer(number) => dialect.string(&number.to_string()),
-            Cell::Unsigned(number) => number.to_string(),
-            Cell::Float(number) => dialect.string(&format!("{number:?}")),
-            Cell::Text(text) => dialect.string(&text),
-            Cell::Bytes(bytes) if dialect == Dialect::Postgres => {
-                dialect.string(&format!("\\x{}", hex::encode(&bytes)))
-            }
-            Cell::Bytes(bytes) => format!("X'{}'", hex::encode(&bytes)),
-        };
+        let cell = self.fitter.cell(entry.schema, default, &ty);
+        let literal = literal(&cell.map_err(unusable)?, dialect);
         // MySQL accepts defaults for large types such as TEXT and JSON only as expressions.
         let is_expression = dialect == Dialect::Mysql
             && matches!(ty, SqlType::Text(_) | SqlType::Json | SqlType::Bytes);

@@ -9,18 +9,18 @@
 //! Differs: Debezium always truncates, losing other partitions' newer rows and other sources' rows.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
-use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_connect_api::{Config, ConnectError, Context, Origin, Record, Result, Value};
+use ottla_connect_api::{Config, Context, Origin, Record, Result, Value};
 use ottla_connector_datum::SHARED_TOPIC_HEADER;
 use ottla_wire::common::pattern::Pattern;
 
+use super::config::Settings;
 use super::keys::{SINGLE_SOURCE, patterns};
 use super::loss::Loss;
 use super::naming::Naming;
+use super::topics::{has_several_partitions, original};
 use crate::database::Connection;
-use crate::dialect::{Dialect, TableId};
+use crate::dialect::TableId;
 use crate::driver::find_column;
 
 /// Bounds memory when table names keep changing, as with daily tables.
@@ -38,8 +38,6 @@ struct TableHistory {
 }
 
 pub(super) struct Truncates {
-    topics: Vec<String>,
-    pattern: Option<Pattern>,
     /// Transforms may route records from any topic to any table.
     has_transforms: bool,
     single_source: Vec<Pattern>,
@@ -63,20 +61,8 @@ fn event_source<'a>(origin: &'a Origin, source: Option<&'a Value>) -> EventSourc
 
 impl Truncates {
     pub(super) fn new(config: &Config) -> Truncates {
-        let text = |key| {
-            config
-                .originals()
-                .get(key)
-                .map(|text| text.trim())
-                .filter(|text| !text.is_empty())
-        };
+        let text = |key| original(config, key);
         Truncates {
-            topics: text("topics")
-                .into_iter()
-                .flat_map(|list| list.split(','))
-                .map(|topic| topic.trim().to_owned())
-                .collect(),
-            pattern: text("topics.regex").and_then(|regex| Pattern::whole(regex).ok()),
             has_transforms: text("transforms").is_some(),
             single_source: text(SINGLE_SOURCE)
                 .and_then(|list| patterns(list).ok())
@@ -111,7 +97,7 @@ impl Truncates {
     pub(super) async fn skip_reason(
         &self,
         table: &TableId,
-        naming: &Naming,
+        settings: &Settings,
         origin: &Origin,
         source: Option<&Value>,
         may_be_merged: bool,
@@ -119,21 +105,12 @@ impl Truncates {
     ) -> Result<Option<Loss>> {
         let feed = event_source(origin, source);
         let topic = feed[0];
-        let admin = connect_admin(context).await?;
-        if has_several_partitions(&admin, topic).await? {
+        if has_several_partitions(topic, context).await? {
             return Ok(Some(Loss::TruncateInPartitions));
         }
-        let mut others = self.topics.clone();
-        if let Some(pattern) = &self.pattern {
-            let all = admin.list_topics().await.map_err(metadata_error)?;
-            others.extend(
-                all.into_iter()
-                    .map(|listed| listed.name)
-                    .filter(|name| pattern.is_match(name).unwrap_or(true)),
-            );
-        }
+        let mut others = settings.subscription.topics(context).await?;
         others.retain(|other| other != topic);
-        Ok(self.other_sources(table, naming, feed, &others, may_be_merged))
+        Ok(self.other_sources(table, &settings.naming, feed, &others, may_be_merged))
     }
 
     /// `others` are the connector's other topics.
@@ -207,30 +184,6 @@ impl Truncates {
     }
 }
 
-fn metadata_error(error: impl Display) -> ConnectError {
-    ConnectError::retriable(format!("cannot describe the sink's topics: {error}"))
-}
-
-pub(super) async fn connect_admin(context: &Context) -> Result<Admin> {
-    let config = ClientConfig::builder(ClientKind::Admin)
-        .file(context.admin.clone())
-        .build()
-        .map_err(metadata_error)?;
-    Admin::connect(&config).await.map_err(metadata_error)
-}
-
-pub(super) async fn has_several_partitions(admin: &Admin, topic: &str) -> Result<bool> {
-    let described = admin
-        .describe_topics(&[topic.to_owned()])
-        .await
-        .into_values()
-        .next();
-    Ok(described
-        .transpose()
-        .map_err(metadata_error)?
-        .is_some_and(|it| it.partitions.len() > 1))
-}
-
 /// Returns whether the source may route other tables to the truncate's topic. Java's Debezium sets
 /// no header for this, so its router is detected by the column that it adds.
 pub(super) async fn may_be_merged(
@@ -251,42 +204,13 @@ pub(super) async fn may_be_merged(
         .is_some_and(|table| find_column(&table.columns, ROUTER_KEY_FIELD).is_some()))
 }
 
-/// Returns whether deletes cascade to another table, which may already have newer rows.
-pub(super) async fn has_cascade(
-    connection: &mut Connection,
-    table: &TableId,
-    dialect: Dialect,
-) -> Result<bool> {
-    let (name, actions) = (
-        dialect.string(table.name()),
-        "('CASCADE', 'SET NULL', 'SET DEFAULT')",
-    );
-    let query = match dialect {
-        Dialect::Postgres => format!(
-            "SELECT 1 FROM pg_constraint WHERE confrelid = to_regclass({}) AND conrelid <> \
-             confrelid AND confdeltype IN ('c', 'n', 'd')",
-            dialect.string(&table.quoted(dialect))
-        ),
-        Dialect::Mysql => format!(
-            "SELECT 1 FROM information_schema.referential_constraints WHERE unique_constraint_schema = {} AND referenced_table_name = {name}
-               AND (constraint_schema <> unique_constraint_schema OR table_name <> referenced_table_name) AND delete_rule IN {actions}",
-            table.qualifier().map_or_else(|| "DATABASE()".to_owned(), |database| dialect.string(database))
-        ),
-        Dialect::Sqlite => format!(
-            "SELECT 1 FROM pragma_foreign_keys p, sqlite_master t, pragma_foreign_key_list(t.name) k
-             WHERE p.foreign_keys AND t.type = 'table' AND t.name <> {name} COLLATE NOCASE AND k.`table` = {name} COLLATE NOCASE
-               AND k.on_delete IN {actions}"
-        ),
-    };
-    Ok(!connection.texts(&query, 0).await?.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use ottla_connect_api::TopicPartition;
 
     use super::super::naming::Rule;
     use super::*;
+    use crate::dialect::Dialect;
 
     fn truncates(keys: &str) -> Truncates {
         let (has_transforms, single_source) = (
@@ -294,8 +218,6 @@ mod tests {
             patterns(keys.strip_prefix("single=").unwrap_or("")).unwrap(),
         );
         Truncates {
-            topics: Vec::new(),
-            pattern: None,
             has_transforms,
             single_source,
             seen: BTreeMap::new(),
