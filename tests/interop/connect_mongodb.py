@@ -1,12 +1,14 @@
 """The source and the sink for MongoDB, on a real server. The program needs the feature mongodb."""
 
 import json
+import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
-from harness import Ottla, Skip, sh, wait_for
+from harness import ROOT, Ottla, Skip, sh, wait_for
 from harness.connect import Worker
 from harness.mongodb import PASSWORD, MongoDb
 from harness.suite import made_once
@@ -134,6 +136,49 @@ def copy_and_follow(rig):
     rig.expect_equal("a", "b")
 
 
+def example_of_the_manual(rig):
+    """The two configs of the page copy a collection, and follow its changes."""
+    page = Path(ROOT, "docs/connect/connectors/mongodb.md").read_text()
+    page = page.replace("mongodb://localhost:27017", rig.mongo.uri)
+    rig.mongo.script("""
+        db.orders.insert_many([{"_id": 1, "price": 10, "paid": None}, {"_id": 2}, {"n": Int64(3)}])
+    """)
+    blocks = re.findall(r"```properties\n(.*?)```", page, re.DOTALL)
+    configs = [dict(line.split("=", 1) for line in block.splitlines()) for block in blocks]
+    for config in configs:
+        rig.worker.run(config["name"], config)
+
+    def is_copied():
+        return rig.mongo.script("""
+            read = lambda database: sorted(map(encode, database.orders.find()))
+            result = read(db) == read(client.archive)
+        """)
+
+    wait_for(is_copied, "the existing documents")
+    with rig.stopped("orders"):
+        rig.mongo.script("""
+            db.orders.update_one({"_id": 1}, {"$set": {"price": 9.99}, "$unset": {"paid": 1}})
+            db.orders.update_one({"_id": 2}, {"$set": {"price": 1}})
+            db.orders.delete_one({"_id": 2})
+            db.orders.insert_one({"_id": 4})
+        """)
+    wait_for(is_copied, "the changes")
+    for config in configs:
+        assert not rig.ledger(config["name"])
+        rig.worker.delete(config["name"])
+
+
+def usual_settings(rig):
+    uri = f"{rig.mongo.uri}/?socketTimeoutMS=30000&compressors=zlib&retryWrites=true"
+    keys = {"connection.uri": uri, "heartbeat.interval.ms": "10000"}
+    rig.worker.run("usual", rig.source("usual", keys))
+    rig.worker.wait_for_status("usual", lambda it: "socketTimeoutMS" in str(it), "warned")
+    rig.worker.delete("usual")
+    keys = {"connection.uri": f"{uri}&tlsAllowInvalidHostnames=true"}
+    refusal = rig.worker.refusal("usual", rig.source("usual", keys))
+    assert "tlsAllowInvalidHostnames" in refusal and PASSWORD not in refusal, refusal
+
+
 def exactly_once(rig):
     rig.insert("c", [-1])
     rig.worker.run("from-c", rig.source("c", {"exactly.once.support": "required"}))
@@ -244,6 +289,7 @@ def wrong_password(rig):
 
 def connect_mongodb(suite):
     tests = [bad_records, ids, unsuitable_schema, no_silent_new_start, failing_copy, dollar_names]
+    tests += [example_of_the_manual, usual_settings]
     for test in (*tests, wrong_password, exactly_once, copy_and_follow):
         name = f"connect-mongodb-{test.__name__.replace('_', '-')}"
         suite.test(name, partial(lambda test: test(rig_of(suite)), test))

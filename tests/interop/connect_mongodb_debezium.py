@@ -201,7 +201,10 @@ def unlike_documents(rig):
         rig.worker.put("to-unlike", sink)
         transform = f"{PACKAGE}.transforms.ExtractNewDocumentState"
         assert transform in rig.worker.wait_for_failure("to-unlike")
-        rig.worker.put("to-unlike", sink | {"transforms": "u", "transforms.u.type": transform})
+        sink |= {"transforms": "u", "transforms.u.type": transform}
+        rig.worker.put("to-unlike", sink)
+        rig.worker.wait_for_status("to-unlike", lambda it: "no field note" in str(it), "asking")
+        rig.worker.put("to-unlike", sink | {"field.exclude.list": "note"})
         kinds = ("converted-text", "converted-key")
         rig.expect_ledger("to-unlike", *(("a", kind) for kind in kinds))
         rows = copy.execute("SELECT id, zip, note FROM a ORDER BY id").fetchall()
@@ -293,6 +296,40 @@ def killed_in_the_snapshot(rig):
     rig.worker.delete("kill")
 
 
+def everyday_documents(rig):
+    """A new task clears a removed field, and skips an update whose document is already gone."""
+    script = partial(rig.mongo.script, database="daily")
+    script("""db.a.insert_many([
+        {"_id": 1, "n": 10, "paid": None}, {"_id": 2, "n": 9.99, "paid": 5}, {"_id": 3, "to": [1]}
+    ])""")
+    schemas = {f"{side}.converter.schemas.enable": "true" for side in ("key", "value")}
+    rig.worker.run("daily", capture(rig.mongo, "daily", schemas))
+    file = f"{rig.suite.folder('mongodb-daily')}.db"
+    sink = {"connector.class": "JdbcSinkConnector", "connection.url": f"jdbc:sqlite:{file}"}
+    sink |= {"topics": "p.daily.a", "table.name.format": "a", "auto.create": "true"}
+    sink |= {"auto.evolve": "true", "insert.mode": "upsert", "pk.mode": "record_key"}
+    sink |= {"delete.enabled": "true", "key.converter": JSON, "value.converter": JSON}
+    sink |= {"transforms": "u", "transforms.u.type": f"{PACKAGE}.transforms.ExtractNewDocumentState"}
+    rig.worker.run("to-daily", sink)
+
+    def is_committed():
+        return [it["offset"]["kafka_offset"] for it in rig.worker.offsets("to-daily")] == [3]
+
+    wait_for(is_committed, "the snapshot")
+    with rig.stopped("to-daily"), rig.stopped("daily"):
+        script("""
+            db.a.update_one({"_id": 2}, {"$unset": {"paid": 1}})
+            db.a.update_one({"_id": 3}, {"$inc": {"to.0": 1}})
+            db.a.delete_one({"_id": 3})
+        """)
+    with closing(sqlite3.connect(file, timeout=60)) as copy:
+        rows = [(1, 1, 10, None, None), (2, 2, 9.99, None, None)]
+        wait_for(lambda: copy.execute("SELECT * FROM a ORDER BY id").fetchall() == rows, "the rows")
+    for name in ("daily", "to-daily"):
+        assert not rig.ledger(name)
+        rig.worker.delete(name)
+
+
 def ledger(rig):
     script = partial(rig.mongo.script, database="led")
     script("""
@@ -310,7 +347,7 @@ def ledger(rig):
             db.a.update_one({"_id": 1}, {"$set": {"n": 1}})
             db.a.rename("b")
         """)
-    kinds = ("skipped-large-event", "missing-document", "missing-pre-image", "dropped-collection")
+    kinds = ("skipped-large-event", "missing-pre-image", "dropped-collection")
     others = [("led.series", "time-series"), ("led.b", "replaced-collection")]
     rig.expect_ledger("led", *(("led.a", kind) for kind in kinds), *others)
     assert rig.read_again("led", "led.b")["state"] == "DONE"
@@ -401,6 +438,8 @@ def few_rights(rig):
     login = {"mongodb.user": "few", "mongodb.password": "few"}
     rig.worker.run("few", capture(rig.mongo, "few", login))
     assert events(rig, "p.few.a", 1)[0][0] == "1"
+    rig.mongo.script("client.admin.command('revokeRolesFromUser', 'few', roles=['follow'])")
+    assert "capture.scope=database" in rig.worker.wait_for_failure("few")
     rig.worker.delete("few")
 
 
@@ -418,7 +457,7 @@ def refusals(rig):
 
 def connect_mongodb_debezium(suite):
     tests = [refusals, envelope, every_type, takes_over, ledger, large_event, outbox, lost_history]
-    tests += [modes, few_rights, into_a_table, unlike_documents, idle_filters]
+    tests += [modes, few_rights, into_a_table, unlike_documents, everyday_documents, idle_filters]
     for test in (*tests, killed_in_the_snapshot):
         name = f"connect-mongodb-debezium-{test.__name__.replace('_', '-')}"
         suite.test(name, partial(lambda test: test(rig_of(suite)), test))

@@ -61,7 +61,7 @@ def every_type(rig):
     rig.mongo.script(VALUES + changes + "db.j.delete_many({'_id': {'$in': ids[::2]}})")
     expect_same_bytes(rig, "j", "j2")
     assert rig.ledger("to-j2") == set()
-    assert rig.ledger("from-j") <= {("shop.j", "missing-document")}
+    assert rig.ledger("from-j") == set()
     for name in ("from-j", "to-j2"):
         rig.worker.delete(name)
 
@@ -80,7 +80,7 @@ def changes_without_events(rig):
             db.staged.insert_many([{"_id": 7}, {"_id": 8}])
             db.staged.aggregate([{"$out": "k"}])
         """)
-    kinds = ("ambiguous-json", "missing-document", "dropped-collection", "replaced-collection")
+    kinds = ("ambiguous-json", "dropped-collection", "replaced-collection")
     rig.expect_ledger("from-k", *(("shop.k", kind) for kind in kinds))
     wait_for(lambda: len(rig.mongo.documents("k2")) == 3, "the last insert")
     rig.mongo.run({"drop": "k2"})

@@ -6,7 +6,9 @@ use mongodb::Client;
 use mongodb::bson::doc;
 use mongodb::error::{Error, ErrorKind};
 use mongodb::options::ClientOptions;
-use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, ConnectError, Result};
+use ottla_connect_api::{
+    Config, ConfigKey, ConfigProblem, ConfigType, ConnectError, Context, Result,
+};
 
 pub(crate) const URI: &str = "connection.uri";
 const TIMEOUT: &str = "connection.timeout.ms";
@@ -36,18 +38,65 @@ pub(crate) fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
+/// URI options that tune Java's driver and change no record. The Rust driver rejects them.
+const IGNORED_OPTIONS: &str = "compressors maxLifeTimeMS socketTimeoutMS timeoutMS \
+    serverSelectionTryOnce socketCheckIntervalMS uuidRepresentation waitQueueMultiple \
+    waitQueueTimeoutMS zlibCompressionLevel";
+
+/// Splits a URI into its start, the options for the driver, and the ignored options.
+fn split_options(uri: &str) -> (&str, Vec<&str>, Vec<&str>) {
+    let (start, query) = uri.split_once('?').unwrap_or((uri, ""));
+    let is_used = |pair: &&str| {
+        let mut ignored = IGNORED_OPTIONS.split(' ');
+        !ignored.any(|name| name.eq_ignore_ascii_case(option_name(pair)))
+    };
+    let pairs = query.split('&').filter(|pair| !pair.is_empty());
+    let (used, ignored) = pairs.partition(is_used);
+    (start, used, ignored)
+}
+
+fn option_name(pair: &str) -> &str {
+    pair.split('=').next().unwrap_or(pair)
+}
+
+pub(crate) fn warn_of_ignored_options(config: &Config, key: &str, context: &Context) {
+    let (_, _, ignored) = split_options(config.string(key));
+    let names = Vec::from_iter(ignored.into_iter().map(option_name)).join(", ");
+    if !names.is_empty() {
+        context.warn(&format!("these options of {key} have no effect: {names}"));
+    }
+}
+
 /// Parses the connection URI in the config key `key`.
 pub(crate) async fn options(config: &Config, key: &str) -> Result<ClientOptions> {
-    ClientOptions::parse(config.string(key))
-        .await
-        .map_err(|error| match *error.kind {
-            ErrorKind::DnsResolve { .. } => failure(&error, key),
-            // The driver's message may quote the password.
-            _ => ConnectError::config(format!(
-                "{key} is not a valid URI of MongoDB; percent-encode a password's special \
-                 characters"
-            )),
-        })
+    let (start, mut pairs, _) = split_options(config.string(key));
+    // The driver's message may quote the password, so drop options until the rest is valid.
+    let mut rejected: Option<&str> = None;
+    loop {
+        let uri = format!("{start}?{}", pairs.join("&"));
+        let parsed = ClientOptions::parse(uri.trim_end_matches('?')).await;
+        match (parsed, rejected) {
+            (Ok(options), None) => return Ok(options),
+            (Ok(_), Some(pair)) => {
+                return Err(ConnectError::config(format!(
+                    "{key} has the option {}, which is unsupported, or invalid with this value or \
+                     login; correct or remove it",
+                    option_name(pair)
+                )));
+            }
+            (Err(error), _) if matches!(*error.kind, ErrorKind::DnsResolve { .. }) => {
+                return Err(failure(&error, key));
+            }
+            // What precedes an @ may be part of a password.
+            _ if pairs.is_empty() || pairs.concat().contains('@') => {
+                return Err(ConnectError::config(format!(
+                    "{key} is not a valid URI of MongoDB; percent-encode a password's special \
+                     characters"
+                )));
+            }
+            _ => rejected = pairs.pop(),
+        }
+    }
 }
 
 /// A timeout, and the config key that sets it.
@@ -177,4 +226,31 @@ fn failure(error: &Error, login: &str) -> ConnectError {
         ),
         other => format!("MongoDB communication failed: {other}"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::{ConfigDef, Properties};
+
+    use super::*;
+
+    async fn problem(uri: &str) -> Option<String> {
+        let properties = Properties::from([(URI.to_owned(), uri.to_owned())]);
+        let config = ConfigDef::new(&KEYS).parse(&properties).unwrap();
+        let parsed = options(&config, URI).await;
+        parsed.err().map(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn tuning_options_are_ignored_and_others_are_named_without_the_password() {
+        for name in IGNORED_OPTIONS.split(' ') {
+            let uri = format!("mongodb://localhost/?{name}=1&replicaSet=rs");
+            assert_eq!(problem(&uri).await, None, "{name}");
+        }
+
+        let unknown = problem("mongodb://u:secret@localhost/?w=1&colour=red&tls=true").await;
+        assert!(unknown.unwrap().contains("the option colour,"));
+        let unescaped = problem("mongodb://u:12?secret=1@localhost/").await.unwrap();
+        assert!(unescaped.contains("percent-encode") && !unescaped.contains("secret"));
+    }
 }

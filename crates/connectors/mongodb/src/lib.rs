@@ -9,6 +9,7 @@ mod connection;
 mod copy;
 mod debezium;
 mod documents;
+mod headers;
 mod json;
 mod losses;
 mod rereads;

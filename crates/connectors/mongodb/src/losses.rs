@@ -56,9 +56,7 @@ impl LossRecorder {
     pub(crate) fn record_failed_lookup(&self, table: &str, event: &Document, suggested_fix: &str) {
         let problem = "a document was gone before an update's lookup, so its state after the \
                        update is missing";
-        let suggested_fix = format!(
-            "a delete that follows makes a copy right; to get every state, {suggested_fix}"
-        );
+        let suggested_fix = format!("publish deletes too; or to get every state, {suggested_fix}");
         self.record(
             &Discrepancy::new("missing-document", table, problem, suggested_fix),
             Some(event),

@@ -89,7 +89,11 @@ pub(crate) fn config_def() -> ConfigDef {
                 "post.processor.chain",
                 "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder",
             ),
-            default_only_key("change.data.capture.handler", ""),
+            default_only_key("change.data.capture.handler", "").fixed(
+                "the sink writes documents, not change events; to copy a collection, set \
+                 publish.full.document.only and publish.full.document.only.tombstone.on.delete in \
+                 the source, and ProvidedInKeyStrategy and delete.on.null.values here",
+            ),
         ])
         .with_prefix(OVERRIDE)
 }
@@ -140,6 +144,7 @@ impl SinkConnector for MongoSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let strategy =
             Strategy::new(config).map_err(|(_, message)| ConnectError::config(message))?;
+        connection::warn_of_ignored_options(config, connection::URI, &context);
         let connection = Connection::open(config).await?;
         let concern = match connection.client.write_concern() {
             Some(concern) => serialize_to_bson(concern).map_err(ConnectError::config)?,

@@ -150,7 +150,6 @@ pub(crate) fn config_def() -> ConfigDef {
             "offset.partition.name",
             "The name of the source partition. A new name starts again.",
         ),
-        default_only_key("heartbeat.interval.ms", "0"),
         default_only_key("output.schema.infer.value", "false"),
     ])
 }
@@ -304,6 +303,7 @@ impl SourceConnector for MongoSource {
         context: Context,
         offsets: Offsets,
     ) -> Result<Box<dyn SourceTask>> {
+        connection::warn_of_ignored_options(config, URI, &context);
         let stored = offsets.get(&partition(config));
         if stored.is_none() {
             check_hosts(config, &offsets)?;
@@ -501,7 +501,12 @@ impl RecordBuilder {
         {
             return Ok(None);
         }
-        if event.get_null("fullDocument").is_ok() && !is_deletion(event) {
+        // A lookup finds nothing if a delete follows, which matters only if that has no record.
+        if event.get_null("fullDocument").is_ok()
+            && !is_deletion(event)
+            && self.config.boolean(ONLY_DOCUMENTS)
+            && !self.config.boolean(TOMBSTONES)
+        {
             let suggested_fix = format!(
                 "enable changeStreamPreAndPostImages, and set change.stream.full.document=required \
                  without {ONLY_DOCUMENTS}"

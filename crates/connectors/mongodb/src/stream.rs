@@ -17,6 +17,7 @@ use crate::scope::Scope;
 
 /// How long a poll gathers events, and how long the server waits for one.
 pub(crate) const MAX_AWAIT_TIME: Duration = Duration::from_millis(200);
+const UNAUTHORIZED: i32 = 13;
 const CHANGE_STREAM_FATAL_ERROR: i32 = 280;
 const CHANGE_STREAM_HISTORY_LOST: i32 = 286;
 const BSON_OBJECT_TOO_LARGE: i32 = 10334;
@@ -302,6 +303,13 @@ impl Stream {
             CHANGE_STREAM_HISTORY_LOST => ConnectError::failed(format!(
                 "MongoDB's oplog no longer has the changes after the stored offset, so they cannot \
                  be read; {lost_history_advice}"
+            )),
+            // The server's message repeats the whole pipeline.
+            UNAUTHORIZED => ConnectError::failed(format!(
+                "the user may not read the changes of {}; grant the role read, or watch one \
+                 database: with capture.scope=database and capture.target, or with database in \
+                 MongoDB's own connector",
+                self.request.scope
             )),
             BSON_OBJECT_TOO_LARGE => ConnectError::failed(format!(
                 "a change event is above MongoDB's limit of 16 MB; {large_event_advice}"

@@ -21,6 +21,7 @@ use super::fields::{self, EXCLUDES, FieldRules, RENAMES, Rule};
 use super::filter::{Filter, SNAPSHOT_LIST, UnmatchedEntries};
 use super::offset;
 use crate::copy::SnapshotDocument;
+use crate::headers::{DOCUMENT_GONE, flag};
 use crate::json::Formatter;
 use crate::losses::LossRecorder;
 use crate::scope::Namespace;
@@ -364,12 +365,19 @@ impl EnvelopeBuilder {
                 "after",
                 format!("{ENABLE_IMAGES}, and {suggested_fix}"),
             );
-        } else {
+        } else if !self.is_delete_next() {
             let suggested_fix =
                 format!("{ENABLE_IMAGES}, and set capture.mode.full.update.type=post_image");
             self.losses
                 .record_failed_lookup(&collection.name, event, &suggested_fix);
         }
+    }
+
+    /// Returns whether an update without its document means that a delete event follows.
+    fn is_delete_next(&self) -> bool {
+        self.config.string(MODE).contains("update_full")
+            && !config::has_post_images(&self.config)
+            && self.filter.operation("delete").is_some()
     }
 
     /// Returns whether a snapshot could emit data that `cursor.pipeline` filters out.
@@ -390,6 +398,7 @@ impl EnvelopeBuilder {
             collection.key.clone(),
             structure(&collection.key, vec![id.into()]),
         );
+        let is_gone = op == "u" && change.after.is_null() && self.is_delete_next();
         let values = vec![
             change.before,
             change.after,
@@ -408,6 +417,7 @@ impl EnvelopeBuilder {
         for (key, value) in [(key, value)].into_iter().chain(tombstone) {
             let mut record = Record::new(collection.topic.clone(), key, value);
             record.headers = self.events.headers().to_vec();
+            record.headers.extend(is_gone.then(|| flag(DOCUMENT_GONE)));
             out.push(record);
         }
     }

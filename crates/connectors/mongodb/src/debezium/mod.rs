@@ -56,6 +56,7 @@ impl SourceConnector for MongoDbConnector {
         context: Context,
         offsets: Offsets,
     ) -> Result<Box<dyn SourceTask>> {
+        crate::connection::warn_of_ignored_options(config, URI, &context);
         let stored = offset::stored_position(config.string("topic.prefix"), &offsets)?;
         let plan = plan(config, stored.as_ref())?;
         let mut request = change_stream_request(config)?;

@@ -2,7 +2,8 @@
 //!
 //! Source: `ExtractNewDocumentState`, `DefaultDeleteHandlingStrategy`.
 //!
-//! Differs: a header marks whole documents, so that a sink can clear removed fields.
+//! Differs: headers mark whole documents and name removed fields, so that a sink can clear them. An
+//! update is dropped if its document was deleted before the lookup.
 
 use std::collections::HashMap;
 
@@ -16,11 +17,12 @@ use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
 use ottla_connector_capture::{
     DeleteMode, EXTRACT_KEYS, FieldReference, NameAdjustment, RecentSchemas,
 };
-use ottla_connector_datum::WHOLE_DOCUMENT;
+use ottla_connector_datum::{REMOVED_FIELD, WHOLE_DOCUMENT};
 
 use super::structs::StructConverter;
 use super::{collection_of, delegate, document};
 use crate::documents::parse;
+use crate::headers::{DOCUMENT_GONE, flag};
 
 const REWRITE_WITH_ID_KEY: &str = "delete.tombstone.handling.mode.rewrite-with-id";
 const DELIMITER: &str = "flatten.struct.delimiter";
@@ -161,6 +163,26 @@ impl ExtractNewDocumentState {
         })
     }
 
+    /// Returns a header for each field that an update has removed, with its name in the output.
+    fn removed_fields(&self, event: &Value) -> Vec<Header> {
+        let update = event.get("updateDescription");
+        let Some(Value::Array(paths)) = update.and_then(|it| it.get("removedFields")) else {
+            return Vec::new();
+        };
+        let delimiter = self.flatten.as_ref().map_or(".", |(_, it)| it.as_str());
+        let header = |path: &str| {
+            let parts = path.split('.').map(|it| self.structs.adjustment.field(it));
+            Header {
+                key: REMOVED_FIELD.to_owned(),
+                data: Data::new(
+                    Schema::shared(Type::String, false),
+                    Vec::from_iter(parts).join(delimiter),
+                ),
+            }
+        };
+        paths.iter().filter_map(Value::as_str).map(header).collect()
+    }
+
     /// Reports a collection that mixes ObjectIds and hex strings, whose keys can collide.
     fn check_id(&mut self, id: &Bson, table: &str) {
         let is_object_id = match id {
@@ -279,7 +301,10 @@ impl Transformation for ExtractNewDocumentState {
             return Ok(self.keeps_tombstones.then_some(record));
         };
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");
-        if is_delete && self.deletes == DeleteMode::Drop {
+        // The delete that follows supersedes an update that has no document.
+        let is_superseded = record.headers.iter().any(|it| it.key == DOCUMENT_GONE);
+        let drops_deletes = self.deletes == DeleteMode::Drop;
+        if is_delete && drops_deletes || is_superseded && !drops_deletes {
             return Ok(None);
         }
         for found in self
@@ -293,10 +318,8 @@ impl Transformation for ExtractNewDocumentState {
             });
         }
         if event.get("after").is_some_and(|after| !after.is_null()) {
-            record.headers.push(Header {
-                key: WHOLE_DOCUMENT.to_owned(),
-                data: Data::new(Schema::shared(Type::Boolean, false), true),
-            });
+            record.headers.push(flag(WHOLE_DOCUMENT));
+            record.headers.extend(self.removed_fields(&event));
         }
         if let Some(state) = self.state(&event, is_delete, &id, &table)? {
             record.value = self.value(state, envelope, &table)?;

@@ -16,6 +16,8 @@ use ottla_connector_capture::NameAdjustment;
 /// The size limit for a document's schema names and struct values. They can grow quadratically,
 /// because each document in an array gets the fields of all the others.
 const MAX_BYTES: usize = 128 << 20;
+const MIXED_ARRAY: &str = "an array has values of different types; ExtractNewDocumentState takes \
+                           it with array.encoding=document";
 const KEEP_JSON_HINT: &str = "read the JSON in the event's after, without the transform";
 
 #[derive(Clone, Copy)]
@@ -183,12 +185,16 @@ impl InferredType {
                     InferredType::Scalar(Type::Int32),
                     Bson::Int64(_) | Bson::Double(_)
                 )
+                | (InferredType::Scalar(Type::Int64), Bson::Double(_))
         ) {
             *self = InferredType::from_bson(value);
         }
         match (self, value) {
             (_, Bson::Null)
-            | (InferredType::Scalar(Type::Int64 | Type::Float64), Bson::Int32(_)) => Ok(()),
+            | (
+                InferredType::Scalar(Type::Int64 | Type::Float64),
+                Bson::Int32(_) | Bson::Int64(_),
+            ) => Ok(()),
             (InferredType::Array(shape), Bson::Array(items)) => {
                 items.iter().try_for_each(|item| shape.widen(item))
             }
@@ -201,10 +207,7 @@ impl InferredType {
                 })
             }
             (shape, _) if *shape == InferredType::from_bson(value) => Ok(()),
-            _ => Err(ConnectError::data(
-                "an array has values of different types; ExtractNewDocumentState takes it with \
-                 array.encoding=document",
-            )),
+            _ => Err(ConnectError::data(MIXED_ARRAY)),
         }
     }
 
@@ -243,6 +246,10 @@ fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<V
         (Bson::Int32(number), Type::Int64) => i64::from(number).into(),
         (Bson::Int32(number), Type::Float64) => f64::from(number).into(),
         (Bson::Int32(number), _) => number.into(),
+        (Bson::Int64(number), Type::Float64) if number.unsigned_abs() > 1 << 53 => {
+            return Err(ConnectError::data(MIXED_ARRAY));
+        }
+        (Bson::Int64(number), Type::Float64) => (number as f64).into(),
         (Bson::Int64(number), _) => number.into(),
         (Bson::Double(number), _) => number.into(),
         (Bson::String(text), _) => text.into(),

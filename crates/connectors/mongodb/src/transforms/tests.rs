@@ -6,6 +6,7 @@ use ottla_connect_api::{
 use ottla_connector_datum::WHOLE_DOCUMENT;
 
 use super::{delegate, plugins};
+use crate::headers::{DOCUMENT_GONE, flag};
 
 const EXTRACT: &str = "ExtractNewDocumentState";
 
@@ -75,6 +76,15 @@ fn the_items_of_an_array_get_one_type() {
         [inner(0, "x"), inner(0, "y"), inner(1, "y")],
         [1.into(), Value::Null, "z".into()]
     );
+
+    let longs = r#"{"n": [{"$numberLong": "1"}, 2.5, {"$numberLong": "3"}]}"#;
+    assert_eq!(
+        apply_extract(&[], longs).get("n"),
+        Some(&Value::Array(vec![1.0.into(), 2.5.into(), 3.0.into()]))
+    );
+    let inexact = r#"{"n": [{"$numberLong": "9007199254740993"}, 2.5]}"#;
+    let refused = transform(EXTRACT, &[]).apply(event("c", Some(inexact)), None);
+    assert!(refused.is_err());
 
     let mixed = r#"{"m": [1, "a"]}"#;
     let error = transform(EXTRACT, &[])
@@ -201,6 +211,16 @@ fn only_a_whole_document_is_marked_as_one() {
         .map(is_marked),
         [true, false, false]
     );
+}
+
+#[test]
+fn an_update_of_a_deleted_document_is_dropped_unless_the_delete_is() {
+    for (mode, is_kept) in [("tombstone", false), ("drop", true)] {
+        let mut update = event("u", None);
+        update.headers.push(flag(DOCUMENT_GONE));
+        let mut extract = transform(EXTRACT, &[("delete.tombstone.handling.mode", mode)]);
+        assert_eq!(extract.apply(update, None).unwrap().is_some(), is_kept);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! Source: their config classes.
 
-use super::KeyPolicy::{Ignored, Unsupported};
+use super::KeyPolicy::{Ignored, NoEffect, Unsupported};
 use super::{JAVA_TUNING, JavaPluginRules, Rule, conversion_rule, rename_rule};
 
 pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
@@ -114,8 +114,8 @@ const MONGODB_SINK: &[Rule] = &[
     (
         "timeseries.*=false",
         Unsupported(
-            "the sink makes no time series and converts no times. Remove it if the collection \
-             exists",
+            "the sink makes no time series and converts no times. Create the collection, remove \
+             this key, and set writemodel.strategy=InsertOneDefaultStrategy",
         ),
     ),
     (
@@ -141,7 +141,7 @@ const MONGODB_SOURCE: &[Rule] = &[
     ),
     (
         "heartbeat.interval.ms",
-        Ignored("no heartbeats are written"),
+        NoEffect("the offset advances without heartbeats"),
     ),
     (
         "errors.deadletterqueue.topic.name mongo.errors.deadletterqueue.topic.name",
