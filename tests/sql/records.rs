@@ -387,6 +387,89 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
 }
 
 #[test]
+fn an_avro_time_of_day_is_a_time_and_its_stored_count() {
+    let place = TestEnv::start_with(&["schema-registry"]);
+    let field = r#"{"name": "t", "type": {"type": "long", "logicalType": "time-micros"}}"#;
+    produce(
+        &place,
+        "s",
+        "avsc",
+        &avro("R", field),
+        r#"{"t": 3600000001}"#,
+    );
+    assert_eq!(
+        place.rows(
+            "SELECT t, t / 1000000 a, t::BIGINT b, t + INTERVAL '1 us' c, HOUR(t) d FROM s WHERE t \
+             > 1000 AND t > TIME '01:00' AND t < '9:00' AND t LIKE '01%'"
+        ),
+        ["{T:01:00:00.000001,A:3600,B:3600000001,C:01:00:00.000002,D:1}"]
+    );
+}
+
+#[test]
+fn microseconds_count_in_topics_and_in_declared_streams() {
+    let place = TestEnv::start_with(&[]);
+    let call = |id: u32, start: u32, end: u32| {
+        let time = |micros: u32| format!("2026-05-01T10:00:00.{micros:06}Z");
+        json!({"id": id, "started": time(start), "ended": time(end)}).to_string()
+    };
+    place.topic(
+        "calls",
+        1,
+        &[call(1, 900, 1100), call(2, 100, 900), call(3, 0, 1000)],
+    );
+    let declare = "CREATE STREAM calls (id INT, started TIMESTAMP, ended TIMESTAMP) WITH \
+                   (KAFKA_TOPIC='calls', VALUE_FORMAT='JSON', TIMESTAMP='ended');";
+    for start in ["", declare] {
+        for (query, row) in [
+            ("id FROM calls ORDER BY ended - started LIMIT 1", "{ID:1}"),
+            (
+                "id FROM calls WHERE ended - started >= INTERVAL '1 ms'",
+                "{ID:3}",
+            ),
+            (
+                "MEDIAN(ended::TIMESTAMP) m, AVG(ended - started) a FROM calls WHERE id < 3",
+                "{M:2026-05-01T10:00:00.001,A:00:00:00.0005}",
+            ),
+            (
+                "ended::TIMESTAMP a, ended::TIMESTAMP(3) b FROM calls ORDER BY 1 DESC LIMIT 1",
+                "{A:2026-05-01T10:00:00.001100,B:2026-05-01T10:00:00.001}",
+            ),
+            (
+                "COUNT(*) OVER (ORDER BY ended RANGE INTERVAL '100 us' PRECEDING) n FROM calls \
+                 ORDER BY id LIMIT 1",
+                "{N:2}",
+            ),
+        ] {
+            assert_eq!(
+                place.rows(&format!("{start} SELECT {query};")),
+                [row],
+                "{start} {query}"
+            );
+        }
+    }
+
+    // The record's time has milliseconds.
+    let early = "SELECT id FROM calls WHERE ROWTIME < '2026-05-01 10:00:00.000001';";
+    assert_eq!(place.rows(&format!("{declare} {early}")), ["{ID:2}"]);
+}
+
+#[test]
+fn seconds_in_place_of_milliseconds_are_warned_of() {
+    let place = TestEnv::start_with(&[]);
+    place.topic("t", 1, &[r#"{"s": 1777629600}"#]);
+    let warnings = |time: &str| {
+        place
+            .ask(&format!("SELECT s FROM t WHERE {time} > '2026-04-15'"))
+            .err
+    };
+    assert!(warnings("FROM_UNIXTIME(s)").contains("January 1970"));
+    assert!(warnings("EPOCH_MS(s)").contains("January 1970"));
+    assert_eq!(warnings("FROM_UNIXTIME(s * 1000)"), "");
+    assert_eq!(warnings("TO_TIMESTAMP(s)"), "");
+}
+
+#[test]
 fn warnings_about_inferred_values_appear_only_where_they_matter() {
     let place = TestEnv::start_with(&[]);
     place.ok(r#"echo '{"n": 7, "o": {"a-b": {"cD": 1}}}' | ottla produce t --create -H tries:10"#);

@@ -280,8 +280,11 @@ impl Engine {
         session: &Properties,
     ) -> SqlResult<SourceReader> {
         let settings = self.settings.with_session(session)?;
+        let mut source = Source::clone(source);
+        source.value_format.keeps_microseconds = true;
         Ok(SourceReader::new(
-            &Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?,
+            &Context::new(&settings, QueryKind::OneOff, &self.registry)
+                .reading(&Arc::new(source), true)?,
             used,
         ))
     }

@@ -1,7 +1,7 @@
 //! Decodes a source's records for ad-hoc queries, the same way streaming queries do.
 
 use ottla_sql_formats::{ErrorCause, RecordError, Serde};
-use ottla_sql_language::{Row, Value};
+use ottla_sql_language::{Row, SqlType, Value};
 use ottla_streams::{BoxError, Format, Unavailable};
 
 use crate::properties::{LAMBDAS, Settings, THROW_ON_TIMESTAMP};
@@ -40,6 +40,8 @@ pub struct SourceReader {
     keys: Format<Key>,
     values: Serde,
     time: Option<TimeColumn>,
+    /// Whether that column is a TIMESTAMP, in which a BIGINT is microseconds.
+    has_typed_time: bool,
 }
 
 impl SourceReader {
@@ -49,7 +51,13 @@ impl SourceReader {
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
             used[time.index] = true;
         }
+        let source = &reading.source;
+        let time_column = source
+            .timestamp
+            .as_ref()
+            .and_then(|time| source.schema.find(&time.column));
         SourceReader {
+            has_typed_time: time_column.is_some_and(|column| column.sql_type == SqlType::Timestamp),
             topic: reading.source.topic.clone(),
             keys: key_format(&reading.channel, None),
             values: reading.channel.value.clone().only(&used),
@@ -95,8 +103,13 @@ impl SourceReader {
 
     /// Extracts the TIMESTAMP column's value. `None` if the source has no such column.
     pub fn time(&self, key: &[Value], value: &[Value]) -> Option<Result<i64, String>> {
-        self.time
-            .as_ref()
-            .map(|time| time.read_in(if time.in_key { key } else { value }))
+        let time = self.time.as_ref()?;
+        let columns = if time.in_key { key } else { value };
+        let is_finer =
+            self.has_typed_time && matches!(columns.get(time.index), Some(Value::BigInt(_)));
+        Some(
+            time.read_in(columns)
+                .map(|count| if is_finer { count / 1000 } else { count }),
+        )
     }
 }

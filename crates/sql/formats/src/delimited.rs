@@ -10,7 +10,7 @@ use ottla_wire::internal::java::number::parse_double;
 use crate::decimals;
 use crate::error::RecordError;
 use crate::format::{FormatSpec, parse_delimiter, property};
-use crate::layout::{Input, RowCodec, from_base64, time, type_mismatch};
+use crate::layout::{Input, RowCodec, from_base64, iso_time, time, type_mismatch};
 
 pub(crate) struct Delimited {
     columns: Vec<Column>,
@@ -18,6 +18,7 @@ pub(crate) struct Delimited {
     is_strict: bool,
     /// In internal topics, only an unquoted empty field (or an empty line) is NULL.
     is_internal: bool,
+    keeps_microseconds: bool,
 }
 
 impl Delimited {
@@ -44,6 +45,7 @@ impl Delimited {
             columns: columns.to_vec(),
             delimiter,
             is_strict: spec.is_strict,
+            keeps_microseconds: spec.keeps_microseconds,
             is_internal: spec.is_internal,
         })
     }
@@ -78,6 +80,9 @@ impl Delimited {
     }
 
     fn value(&self, text: &str, sql_type: &SqlType, is_used: bool) -> Result<Value, String> {
+        if let Some(time) = iso_time(text, sql_type, self.keeps_microseconds) {
+            return Ok(time);
+        }
         let unfit = || format!("Cannot read \"{text}\" as {sql_type}");
         Ok(match sql_type {
             SqlType::Boolean if text.eq_ignore_ascii_case("true") => Value::Boolean(true),

@@ -213,6 +213,8 @@ pub struct FormatSpec {
     /// For stores and internal topics, which must round-trip: DELIMITED then distinguishes an empty
     /// string from NULL.
     pub is_internal: bool,
+    /// For standard SQL: JSON and DELIMITED do not truncate times in ISO 8601 to milliseconds.
+    pub keeps_microseconds: bool,
 }
 
 impl FormatSpec {
@@ -223,6 +225,7 @@ impl FormatSpec {
             wrapping: None,
             is_strict: false,
             is_internal: false,
+            keeps_microseconds: false,
         }
     }
 

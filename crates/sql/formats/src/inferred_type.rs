@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use jiff::SignedDuration;
-use jiff::civil::{DateTime, Time};
+use jiff::civil::DateTime;
 use ottla_java::json::{Json, is_integer};
 use ottla_sql_language::{Field, Name, SqlType, Value, is_system_column};
 
@@ -43,6 +43,8 @@ pub enum InferredType {
     },
     /// Strings that are all dates without a time of day.
     Dates,
+    /// Times of day that a schema stores as microseconds since midnight.
+    TimesOfDay,
     /// The fallback, which holds any value.
     Text(StringContent),
     Array(Box<InferredType>),
@@ -112,6 +114,7 @@ impl InferredType {
             | InferredType::EpochTimes { .. }
             | InferredType::LocalTimes
             | InferredType::Dates
+            | InferredType::TimesOfDay
             | InferredType::Text(_) => SqlType::String,
             InferredType::Array(item) => SqlType::array(item.sql_type()),
             InferredType::Map(value) => SqlType::map(SqlType::String, value.sql_type()),
@@ -233,11 +236,6 @@ fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
 
 /// Converts a decoded value to the type that its schema states. `None` if it does not fit.
 pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Value> {
-    let moment = |text: &str| {
-        text.parse::<DateTime>()
-            .ok()
-            .map(|moment| moment.duration_since(EPOCH))
-    };
     Some(match (sql_type, json) {
         (SqlType::String, _) => json
             .as_str()
@@ -253,20 +251,6 @@ pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Valu
             };
             ottla_java::decimal::from_bytes(&bytes, (*scale).into()).into()
         }
-        (SqlType::Date, Json::String(text)) if text.len() == DATE_LENGTH => {
-            Value::Date((moment(text)?.as_hours() / 24) as i32)
-        }
-        (SqlType::Time, Json::String(text)) => Value::Time(
-            text.parse::<Time>()
-                .ok()?
-                .duration_since(Time::midnight())
-                .as_millis() as i32,
-        ),
-        (SqlType::Timestamp, Json::String(text)) => Value::Timestamp(
-            moment(text.strip_suffix('Z')?)?
-                .as_nanos()
-                .div_euclid(1_000_000) as i64,
-        ),
         _ => coerce(json, sql_type, true)?,
     })
 }
@@ -283,20 +267,6 @@ pub(crate) fn epoch_text(count: &str, digits: u8, is_local: bool) -> Option<Stri
         "{second}.{fraction:0width$}{}",
         if is_local { "" } else { "Z" }
     ))
-}
-
-/// Returns the count since 1970 of a decoded time.
-pub(crate) fn epoch_count(json: &Json<'_>, digits: u8) -> Option<i64> {
-    let Json::String(text) = json else {
-        return json.as_long();
-    };
-    let nanos = text
-        .trim_end_matches('Z')
-        .parse::<DateTime>()
-        .ok()?
-        .duration_since(EPOCH)
-        .as_nanos();
-    i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()
 }
 
 /// Whether [`declared_value`] drops digits after the milliseconds.

@@ -6,7 +6,8 @@ use std::fmt::Display;
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ottla_java::time::calendar::DAY_MS;
-use ottla_sql_language::{Column, Entries, Row, Value};
+use ottla_sql_language::times::{DAY_US, parse_instant, time_of_day, time_value, timestamp_value};
+use ottla_sql_language::{Column, Entries, Row, SqlType, Value};
 use ottla_wire::internal::java::hash::{bucket, capacity};
 
 use crate::error::RecordError;
@@ -47,6 +48,17 @@ pub(crate) fn format_columns(columns: &[Column]) -> String {
             .collect::<Vec<_>>()
             .join(", ")
     )
+}
+
+/// Reads a DATE, a TIME or a TIMESTAMP in ISO 8601. `None` for any other type.
+pub(crate) fn iso_time(text: &str, sql_type: &SqlType, keeps_microseconds: bool) -> Option<Value> {
+    let cut = |micros: i64| micros - micros.rem_euclid(if keeps_microseconds { 1 } else { 1000 });
+    Some(match sql_type {
+        SqlType::Date if !text.contains(':') => Value::Date((parse_instant(text)? / DAY_US) as i32),
+        SqlType::Time => time_value(cut(time_of_day(text)?)),
+        SqlType::Timestamp => timestamp_value(cut(parse_instant(text)?)),
+        _ => return None,
+    })
 }
 
 pub(crate) fn time(ms: i64) -> Result<Value, String> {

@@ -33,7 +33,7 @@ pub use self::format::{
 };
 pub use self::guess::{Projection, Sample, SchemaDrift, SchemaGuess, UsedFields, guess, is_blank};
 pub use self::inferred_type::{InferredType, Member, StringContent};
-pub use self::json::{RowBuffer, Transcoder};
+pub use self::json::{RowBuffer, Transcoder, coerce};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
 pub use self::schemas::{InferredColumns, infer, schema_of};
 pub use self::serde::{Serde, validate};

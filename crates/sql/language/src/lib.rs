@@ -17,6 +17,7 @@ mod script;
 pub mod standard;
 #[cfg(test)]
 mod tests;
+pub mod times;
 mod types;
 mod value;
 

@@ -7,6 +7,7 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bytes::Bytes;
 use ottla_sql_language::Value;
+use ottla_sql_language::times::{microseconds, time_value, timestamp_value};
 use rusqlite::types::{Value as Stored, ValueRef};
 
 use crate::types::Type;
@@ -27,10 +28,10 @@ pub(crate) fn to_sqlite(value: &Value) -> Stored {
     match value {
         Value::Null => Stored::Null,
         Value::Boolean(flag) => Stored::Integer(i64::from(*flag)),
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
-            Stored::Integer(i64::from(*number))
+        Value::Integer(number) | Value::Date(number) => Stored::Integer(i64::from(*number)),
+        Value::BigInt(_) | Value::Time(_) | Value::Timestamp(_) => {
+            Stored::Integer(microseconds(value))
         }
-        Value::BigInt(number) | Value::Timestamp(number) => Stored::Integer(*number),
         // SQLite stores NaN as NULL, so use a string, which sorts after all numbers.
         Value::Double(number) if number.is_nan() => Stored::Text("NaN".to_owned()),
         Value::Double(number) => Stored::Real(*number),
@@ -109,10 +110,8 @@ pub(crate) fn has_ordinals(ty: &Type) -> bool {
 pub(crate) fn ordinal_of(value: &Value) -> Option<i64> {
     match value {
         Value::Boolean(flag) => Some(i64::from(*flag)),
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => {
-            Some(i64::from(*number))
-        }
-        Value::BigInt(number) | Value::Timestamp(number) => Some(*number),
+        Value::Integer(number) | Value::Date(number) => Some(i64::from(*number)),
+        Value::BigInt(_) | Value::Time(_) | Value::Timestamp(_) => Some(microseconds(value)),
         Value::Double(number) if number.is_nan() => Some(i64::MAX),
         Value::Double(number) => {
             let magnitude = number.abs().to_bits().cast_signed();
@@ -137,8 +136,8 @@ fn from_integer(number: i64, ty: &Type) -> Value {
         Type::Integer => small.into(),
         Type::BigInt => Value::BigInt(number),
         Type::Date => small.map(Value::Date).into(),
-        Type::Time => small.map(Value::Time).into(),
-        Type::Timestamp => Value::Timestamp(number),
+        Type::Time => time_value(number),
+        Type::Timestamp => timestamp_value(number),
         _ => Value::Null,
     }
 }

@@ -38,7 +38,6 @@ mod warnings;
 
 pub use self::error::PlanError;
 pub use self::limits::Limits;
-pub use self::operators::is_time_text;
 pub use self::planned::{PlannedQuery, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::{TimeForm, Type};

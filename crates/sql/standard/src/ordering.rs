@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use ottla_sql_language::Value;
+use ottla_sql_language::times::microseconds;
 
 /// Compares two values of one type. NaN equals itself and is above all numbers, -0.0 equals 0.0,
 /// and NULL is above all else.
@@ -14,6 +15,10 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Ordering {
         | (Value::Time(left), Value::Time(right)) => left.cmp(right),
         (Value::BigInt(left), Value::BigInt(right))
         | (Value::Timestamp(left), Value::Timestamp(right)) => left.cmp(right),
+        (Value::Time(_) | Value::Timestamp(_), Value::BigInt(_))
+        | (Value::BigInt(_), Value::Time(_) | Value::Timestamp(_)) => {
+            microseconds(left).cmp(&microseconds(right))
+        }
         (Value::Double(left), Value::Double(right)) => left
             .partial_cmp(right)
             .unwrap_or_else(|| left.is_nan().cmp(&right.is_nan())),

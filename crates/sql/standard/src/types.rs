@@ -24,9 +24,10 @@ pub enum Type {
     TimeText(TimeForm),
     Bytes,
     Date,
+    /// This and TIMESTAMP have microseconds, as [`ottla_sql_language::times`] describes.
     Time,
     Timestamp,
-    /// Stored as a struct of two BIGINTs (months, milliseconds), and printed as a string.
+    /// Stored as a struct of two BIGINTs (months, microseconds), and printed as a string.
     Interval,
     Array(Arc<Type>),
     Map(Arc<Type>, Arc<Type>),
@@ -36,6 +37,8 @@ pub enum Type {
 /// The most that any of a column's time strings specifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimeForm {
+    /// Only a time of day, which is stored as microseconds since midnight.
+    OfDay,
     Date,
     /// A date and a time of day, without a UTC offset.
     Local,
@@ -48,6 +51,15 @@ pub enum TimeForm {
 }
 
 impl TimeForm {
+    /// Returns the form of a valid date or timestamp.
+    pub(crate) fn of(text: &str) -> TimeForm {
+        match text.split_once(':') {
+            None => TimeForm::Date,
+            Some((_, rest)) if rest.contains(['Z', 'z', 'U', 'u', '+', '-']) => TimeForm::Instant,
+            Some(_) => TimeForm::Local,
+        }
+    }
+
     pub(crate) fn without_epoch(self) -> TimeForm {
         match self {
             TimeForm::Epoch { is_local: true, .. } => TimeForm::Local,

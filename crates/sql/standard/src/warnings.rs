@@ -105,7 +105,17 @@ impl Host for WarningHost<'_> {
 
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
         self.flush()?;
-        self.host.next(row)
+        let entry = self.host.next(row)?;
+        if row
+            .iter()
+            .any(|value| matches!(value, Value::Timestamp(ms) if ms.checked_mul(1000).is_none()))
+        {
+            self.warnings.add(
+                "a TIMESTAMP is more than 292,000 years from 1970, and is cut to that limit where \
+                 it is sorted, grouped or computed with; declare the column as BIGINT",
+            );
+        }
+        Ok(entry)
     }
 
     fn emit(&mut self, row: Row) -> anyhow::Result<bool> {

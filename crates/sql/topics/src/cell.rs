@@ -4,6 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::Json;
 use ottla_sql_functions::{format_date, format_time, format_timestamp};
+use ottla_sql_language::times::format_microseconds;
 use ottla_sql_language::{SqlType, Value, double_text};
 use ottla_wire::common::escape::quote_csv_text;
 
@@ -13,6 +14,9 @@ pub fn cell_of(value: &Value, sql_type: &SqlType) -> Cell {
     match (value, sql_type) {
         (Value::Boolean(value), _) => Cell::Bool(*value),
         (Value::Integer(number), _) => Cell::Number(number.to_string().into()),
+        (Value::BigInt(micros), SqlType::Time | SqlType::Timestamp) => {
+            Cell::String(format_microseconds(*micros, sql_type).into())
+        }
         (Value::BigInt(number), _) => Cell::Number(number.to_string().into()),
         (Value::Double(number), _) if number.is_finite() => {
             Cell::Number(double_text(*number).into())

@@ -12,8 +12,8 @@ use ottla_sql_formats::{
     ErrorCause, Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank,
 };
 use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::times::is_time_text;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
-use ottla_sql_standard::is_time_text;
 
 use crate::layout::{Layout, RecordColumn};
 use crate::reading::Record;

@@ -8,8 +8,8 @@ use ottla_sql_formats::{
     InferredType, Part, Sample, SchemaGuess, StringContent, UsedFields, guess,
 };
 use ottla_sql_language::ast::SourceKind;
+use ottla_sql_language::times::is_time_text;
 use ottla_sql_language::{Name, Quoting, SqlResult, quoted_if_needed};
-use ottla_sql_standard::is_time_text;
 use ottla_wire::internal::SharedSort;
 
 use crate::cluster::{OffsetRanges, count_offsets};

@@ -185,6 +185,7 @@ fn to_table_columns<'a>(
 fn type_of(kind: &InferredType) -> Type {
     match kind {
         InferredType::Unknown => Type::Null,
+        InferredType::TimesOfDay => Type::TimeText(TimeForm::OfDay),
         InferredType::Dates => Type::TimeText(TimeForm::Date),
         InferredType::LocalTimes => Type::TimeText(TimeForm::Local),
         InferredType::Times => Type::TimeText(TimeForm::Instant),

@@ -129,7 +129,7 @@ fn scalar(own: &avro::Node) -> Node {
             (Kind::Boolean, _) => SqlType::Boolean,
             (Kind::Int, "date") => SqlType::Date,
             (Kind::Int, "time-millis") => SqlType::Time,
-            (Kind::Long, "time-micros") => SqlType::String,
+            (Kind::Long, "time-micros") => return Node::Scalar(InferredType::TimesOfDay),
             (Kind::Int, _) => or_connect(SqlType::Integer),
             (Kind::Long, "timestamp-millis") => SqlType::Timestamp,
             (Kind::Long, "timestamp-micros") => return epoch_times(6, false),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ottla_data::json::{DIALECT, decode_text};
 use ottla_java::json::{Json, Parser};
 use ottla_serdes::internal::Part;
+use ottla_sql_language::times::parse_count;
 use ottla_sql_language::{Entries, SqlType, Value, is_system_column};
 use ottla_wire::protocol::batch::RecordHeader;
 
@@ -18,8 +19,8 @@ use crate::decimals;
 use crate::declared::{TopicSchemas, parse_frame};
 use crate::error::RecordError;
 use crate::inferred_type::{
-    DATE_LENGTH, InferredType, Member, StringContent, declared_value, epoch_count, epoch_text,
-    fits_decimal, has_utc_offset, is_truncated,
+    DATE_LENGTH, InferredType, Member, StringContent, declared_value, epoch_text, fits_decimal,
+    has_utc_offset, is_truncated,
 };
 use crate::json::{Cursor, as_json, exact_double, skip};
 use crate::layout::java_map;
@@ -424,7 +425,11 @@ impl Node {
             (Node::Scalar(InferredType::Double), _) => exact_double(json)
                 .map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
             (
-                Node::Scalar(InferredType::Text(_) | InferredType::Declared(SqlType::String)),
+                Node::Scalar(
+                    InferredType::Text(_)
+                    | InferredType::TimesOfDay
+                    | InferredType::Declared(SqlType::String),
+                ),
                 Json::String(text),
             ) => Some(context.text(text)),
             (Node::Scalar(InferredType::Declared(sql_type)), _) => {
@@ -443,9 +448,10 @@ impl Node {
             {
                 Some(context.text(text))
             }
-            (Node::Scalar(InferredType::EpochCounts { digits }), _) => {
-                epoch_count(json, *digits).map(Value::BigInt)
-            }
+            (Node::Scalar(InferredType::EpochCounts { digits }), _) => json
+                .as_str()
+                .map_or_else(|| json.as_long(), |text| parse_count(text, *digits))
+                .map(Value::BigInt),
             (Node::Scalar(InferredType::EpochTimes { digits, is_local }), Json::Number(count)) => {
                 epoch_text(count, *digits, *is_local).map(Value::from)
             }

@@ -162,7 +162,11 @@ fn undeclared<'a>(
     let object = |members: Vec<_>| (!members.is_empty()).then(|| Json::Object(members.into()));
     match (kind, json) {
         (_, Json::Null) | (InferredType::Text(StringContent::Numbers), _) => None,
-        (InferredType::Text(_), json) if !matches!(json, Json::Number(_)) => None,
+        (InferredType::Text(_) | InferredType::TimesOfDay, json)
+            if !matches!(json, Json::Number(_)) =>
+        {
+            None
+        }
         (InferredType::Declared(sql_type), json)
             if declared_value(&json, sql_type).is_some() && !is_truncated(&json, sql_type) =>
         {

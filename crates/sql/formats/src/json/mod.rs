@@ -14,7 +14,8 @@ use ottla_sql_language::{Column, Field, Row, Value};
 
 pub(crate) use self::cursor::{Cursor, skip};
 use self::read::Reader;
-pub(crate) use self::read::{as_json, coerce, exact_double};
+pub use self::read::coerce;
+pub(crate) use self::read::{as_json, exact_double};
 use self::scan::{FieldUse, Scanner};
 pub use self::transcode::{RowBuffer, Transcoder};
 use crate::error::RecordError;
@@ -37,6 +38,10 @@ impl Json {
             .iter()
             .map(|column| Field::new(column.name.clone(), column.sql_type.clone()))
             .collect();
+        let reader = Reader {
+            is_strict: spec.is_strict,
+            keeps_microseconds: spec.keeps_microseconds,
+        };
         Json {
             heads: fields
                 .iter()
@@ -45,13 +50,11 @@ impl Json {
             scanner: if spec.is_unwrapped() || spec.is_strict {
                 None
             } else {
-                Scanner::new(&fields)
+                Scanner::new(&fields, reader)
             },
             fields,
             is_unwrapped: spec.is_unwrapped(),
-            reader: Reader {
-                is_strict: spec.is_strict,
-            },
+            reader,
         }
     }
 }

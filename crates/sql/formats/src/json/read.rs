@@ -10,7 +10,7 @@ use ottla_sql_language::{Entries, Field, SqlType, Value};
 use ottla_wire::internal::java::number::parse_double;
 
 use crate::decimals;
-use crate::layout::{from_base64, java_map, time};
+use crate::layout::{from_base64, iso_time, java_map, time};
 
 /// Up to this many (field, member) pairs, a linear search beats hashing.
 const MAX_LINEAR_PAIRS: usize = 1_024;
@@ -99,6 +99,7 @@ pub(crate) fn exact_double(node: &Json<'_>) -> Option<f64> {
 #[derive(Clone, Copy)]
 pub(super) struct Reader {
     pub(super) is_strict: bool,
+    pub(super) keeps_microseconds: bool,
 }
 
 impl Reader {
@@ -109,6 +110,11 @@ impl Reader {
         sql_type: &SqlType,
         is_used: bool,
     ) -> Result<Value, TypeMismatch> {
+        if let Json::String(text) = node
+            && let Some(time) = iso_time(text, sql_type, self.keeps_microseconds)
+        {
+            return Ok(time);
+        }
         Ok(match (sql_type, node) {
             (_, Json::Null) => Value::Null,
             (SqlType::String, _) if !is_used => Value::Null,
@@ -290,8 +296,13 @@ impl Reader {
 }
 
 /// Converts a value as a declared column does.
-pub(crate) fn coerce(node: &Json<'_>, sql_type: &SqlType, is_strict: bool) -> Option<Value> {
-    Reader { is_strict }.value(node, sql_type, true).ok()
+pub fn coerce(node: &Json<'_>, sql_type: &SqlType, is_strict: bool) -> Option<Value> {
+    Reader {
+        is_strict,
+        keeps_microseconds: false,
+    }
+    .value(node, sql_type, true)
+    .ok()
 }
 
 fn upper(name: &str) -> Cow<'_, str> {

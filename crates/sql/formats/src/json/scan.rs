@@ -26,6 +26,7 @@ pub(super) struct Scanner {
     slots: Box<[Slot]>,
     /// The name of each field in upper case, with its index, in the order of [`compare_names`].
     by_name: Box<[(Box<[u8]>, usize)]>,
+    reader: Reader,
 }
 
 #[derive(Clone)]
@@ -91,7 +92,7 @@ fn compare_names(upper: &[u8], name: &[u8]) -> std::cmp::Ordering {
 
 impl Scanner {
     /// Returns `None` if a name is not plain ASCII, or if two differ only in case.
-    pub(super) fn new(fields: &[Field]) -> Option<Scanner> {
+    pub(super) fn new(fields: &[Field], reader: Reader) -> Option<Scanner> {
         let upper = |(place, field): (usize, &Field)| {
             (Box::from(field.name.to_ascii_uppercase().as_bytes()), place)
         };
@@ -104,6 +105,7 @@ impl Scanner {
         (are_distinct && are_plain).then(|| Scanner {
             slots: fields.iter().map(Slot::new).collect(),
             by_name,
+            reader,
         })
     }
 
@@ -129,7 +131,13 @@ impl Scanner {
                 if read_value_fast(&mut cursor, sql_type, want(place), &mut row[place]).is_some() {
                     plain(place, start..cursor.at);
                 } else if !cursor.word("null") {
-                    cursor = read_value_slow(cursor, sql_type, want(place), &mut row[place])?;
+                    cursor = read_value_slow(
+                        self.reader,
+                        cursor,
+                        sql_type,
+                        want(place),
+                        &mut row[place],
+                    )?;
                 }
             }
             is_closed = !cursor.sign(b',');
@@ -246,12 +254,13 @@ fn set<T>(value: &mut Value, is_wanted: bool, found: T, make: impl FnOnce(T) -> 
 /// Takes the cursor by value, so that the caller's cursor can stay in registers.
 #[inline(never)]
 fn read_value_slow<'a>(
+    reader: Reader,
     mut cursor: Cursor<'a>,
     sql_type: &SqlType,
     want: FieldUse,
     value: &mut Value,
 ) -> Option<Cursor<'a>> {
-    *value = Reader { is_strict: false }
+    *value = reader
         .value(&cursor.value()?, sql_type, want != FieldUse::Check)
         .ok()?;
     Some(cursor)

@@ -7,7 +7,7 @@ use ottla_sql_language::{Entries, Field, SqlType, Value};
 
 use crate::decimals;
 use crate::error::RecordError;
-use crate::layout::{java_map, type_mismatch};
+use crate::layout::{iso_time, java_map, type_mismatch};
 
 pub(super) enum ReadPlan {
     Scalar(SqlType),
@@ -49,7 +49,10 @@ impl ReadPlan {
                 Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64,
             )
             | (SqlType::Double | SqlType::String, Type::Float32 | Type::Float64)
-            | (SqlType::String, Type::String) => ReadPlan::Scalar(sql_type.clone()),
+            | (
+                SqlType::String | SqlType::Date | SqlType::Time | SqlType::Timestamp,
+                Type::String,
+            ) => ReadPlan::Scalar(sql_type.clone()),
             (SqlType::Array(item), Type::Array(items)) => {
                 ReadPlan::Array(below(item, items, "ARRAY").into())
             }
@@ -155,6 +158,7 @@ fn scalar(sql_type: &SqlType, value: Connect) -> Option<Value> {
     };
     Some(match (sql_type, value) {
         (SqlType::String, Connect::String(text)) => text.into(),
+        (_, Connect::String(text)) => iso_time(&text, sql_type, false)?,
         (SqlType::String, value) => integer
             .map_or_else(|| value.to_string(), |number| number.to_string())
             .into(),

@@ -42,6 +42,14 @@ fn json_is_coerced_as_jackson_does() {
         ),
         ("BYTES", "\"YQ==\"", Value::Bytes("a".into())),
         ("TIME", "1000", Value::Time(1000)),
+        ("TIME", r#""00:00:01.002003""#, Value::Time(1002)),
+        ("DATE", r#""1969-12-31""#, Value::Date(-1)),
+        ("TIMESTAMP", r#""2026""#, Value::Timestamp(2026)),
+        (
+            "TIMESTAMP",
+            r#""1970-01-01T00:59:59.9999+01:00""#,
+            Value::Timestamp(-1),
+        ),
     ];
     for (sql_type, json, value) in cases {
         assert_eq!(
@@ -102,6 +110,7 @@ fn json_that_does_not_fit_is_refused_with_its_path() {
         ("DECIMAL(4,2)", "1e16000", "Got 1E+16000"),
         ("DECIMAL(4,2)", "1e-16000", "without rounding"),
         ("DECIMAL(4,2)", "1e999999999", "Not a decimal"),
+        ("DATE", r#""2026-01-01T10:00""#, "targetType: DATE"),
         ("TIME", "-1", "Time values must use"),
         ("STRING", "", "It is empty"),
         ("STRING", &"[".repeat(100_000), "limit of 200 levels"),

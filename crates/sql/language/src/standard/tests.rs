@@ -229,7 +229,7 @@ fn types_have_the_names_of_other_databases() {
             ),
             (
                 "a::TIMESTAMP(6) WITHOUT TIME ZONE, a::TIMESTAMPTZ",
-                "a::TIMESTAMP, a::TIMESTAMP(3) WITH TIME ZONE",
+                "a::TIMESTAMP, a::TIMESTAMP(6) WITH TIME ZONE",
             ),
             (
                 "a::TEXT[][], a::STRUCT<size FLOAT[]>",

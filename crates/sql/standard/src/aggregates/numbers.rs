@@ -5,9 +5,7 @@ use bigdecimal::{BigDecimal, Signed, ToPrimitive};
 use ottla_sql_language::Value;
 
 use crate::function::{Failure, Outcome};
-
-/// PostgreSQL converts fractional months using 30-day months.
-const MONTH_MS: i64 = 30 * 24 * 60 * 60 * 1000;
+use crate::operators::interval::MONTH_US;
 
 pub(super) fn overflow(type_name: &str, next_step: &str) -> Failure {
     Failure::Fatal(format!(
@@ -83,13 +81,11 @@ pub(super) fn interval_parts(interval: &[Value]) -> [i128; 2] {
     })
 }
 
-pub(super) fn interval_quotient([months, milliseconds]: [i128; 2], divisor: i64) -> Outcome {
+pub(super) fn interval_quotient([months, micros]: [i128; 2], divisor: i64) -> Outcome {
     let (whole_months, rest) = (months / i128::from(divisor), months % i128::from(divisor));
-    let milliseconds = rounded_quotient(&(BigInt::from(rest) * MONTH_MS + milliseconds), divisor);
-    match (whole_months.to_i64(), milliseconds.to_i64()) {
-        (Some(months), Some(milliseconds)) => {
-            Ok(Value::structure([months.into(), milliseconds.into()]))
-        }
+    let micros = rounded_quotient(&(BigInt::from(rest) * MONTH_US + micros), divisor);
+    match (whole_months.to_i64(), micros.to_i64()) {
+        (Some(months), Some(micros)) => Ok(Value::structure([months.into(), micros.into()])),
         _ => Err(overflow(
             "an INTERVAL",
             "Aggregate EXTRACT(EPOCH FROM ...) instead",

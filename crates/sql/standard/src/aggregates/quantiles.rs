@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, ToPrimitive};
+use ottla_java::time::calendar::DAY_MS;
+use ottla_sql_language::times::microseconds;
 use ottla_sql_language::{SqlResult, Value};
 
 use super::accumulator::{Accumulator, Aggregate, argument, check_size};
@@ -19,8 +21,6 @@ use crate::types::Type;
 /// 7.
 const FRACTION_PLACES: u32 = 18;
 const FRACTION_DENOMINATOR: i64 = 10_i64.pow(FRACTION_PLACES);
-
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Method {
@@ -238,7 +238,7 @@ impl<T: Sample> Samples<T> {
             self.at((position / whole) as usize),
             self.at(position.div_ceil(whole) as usize),
         );
-        interpolate(&from, &to, (position % whole) as i64)
+        interpolate(&from, &to, &self.quantiles.input, (position % whole) as i64)
     }
 
     fn row_bytes(&self, sample: Option<&T>) -> usize {
@@ -294,7 +294,7 @@ impl<T: Sample> Accumulator for Samples<T> {
 }
 
 /// Interpolates linearly at `parts / FRACTION_DENOMINATOR`.
-fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
+fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
     let weighted = |from: i128, to: i128| {
         from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts)
     };
@@ -312,12 +312,11 @@ fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
         (Value::Decimal(from), Value::Decimal(to)) => {
             (&**from + (&**to - &**from) * share()).normalized().into()
         }
-        (Value::Timestamp(from), Value::Timestamp(to)) => Value::Timestamp(between(*from, *to)),
+        _ if matches!(ty, Type::Time | Type::Timestamp) => {
+            from_ordinal(between(microseconds(from), microseconds(to)), ty)
+        }
         (Value::Date(from), Value::Date(to)) => {
             Value::Timestamp(between(i64::from(*from) * DAY_MS, i64::from(*to) * DAY_MS))
-        }
-        (Value::Time(from), Value::Time(to)) => {
-            Value::Time(between((*from).into(), (*to).into()) as i32)
         }
         (Value::Struct(from), Value::Struct(to)) => {
             let (from, to) = (interval_parts(from), interval_parts(to));

@@ -36,8 +36,8 @@ fn decimal(text: &str) -> Value {
     text.parse::<BigDecimal>().unwrap().into()
 }
 
-fn interval(months: i64, milliseconds: i64) -> Value {
-    Value::structure([months.into(), milliseconds.into()])
+fn interval(months: i64, micros: i64) -> Value {
+    Value::structure([months.into(), micros.into()])
 }
 
 fn values<T: Into<Value>>(items: impl IntoIterator<Item = T>) -> Vec<Value> {
@@ -410,7 +410,7 @@ fn averages_come_from_the_exact_sum() {
             &[],
             &[interval(1, 0), interval(2, 0)],
         ),
-        interval(1, 15 * DAY_MS),
+        interval(1, 15 * DAY_MS * 1000),
     );
 }
 
@@ -545,7 +545,7 @@ fn a_median_lies_between_two_values_if_the_type_allows() {
     );
     assert_is(
         median(Type::Interval, &[interval(1, 0), interval(2, 0)]),
-        interval(1, 15 * DAY_MS),
+        interval(1, 15 * DAY_MS * 1000),
     );
     assert_is(median(Type::String, &values(["b", "a"])), "a");
 }

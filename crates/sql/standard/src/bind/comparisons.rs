@@ -8,6 +8,7 @@ use ottla_sql_language::{ROWTIME, SqlResult, SqlType, Value, is_window_bound};
 use super::{Binder, reject_at, with_span};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
+use crate::operators::values::milliseconds;
 use crate::operators::{cast, compare};
 use crate::types::Type;
 
@@ -40,9 +41,11 @@ impl Binder<'_> {
         }
         let (mut first, mut second) = (self.expression(left)?, self.expression(right)?);
         if is_record_time(left, &first) {
-            second = with_span(right.place, self.as_millis(second))?;
+            let rounds_up = matches!(operator.symbol(), "<" | ">=");
+            second = with_span(right.place, self.as_millis(second, rounds_up))?;
         } else if is_record_time(right, &second) {
-            first = with_span(left.place, self.as_millis(first))?;
+            let rounds_up = matches!(operator.symbol(), ">" | "<=");
+            first = with_span(left.place, self.as_millis(first, rounds_up))?;
         }
         let mut sides = [first, second];
         if matches!(operator.symbol(), "<" | "<=" | ">" | ">=") {
@@ -115,7 +118,8 @@ impl Binder<'_> {
     }
 
     /// Converts the operand compared with ROWTIME, which stays a bare column for pushdown.
-    fn as_millis(&self, value: Expr) -> SqlResult<Expr> {
+    /// Microseconds are rounded in the direction that keeps the result of the comparison.
+    fn as_millis(&self, value: Expr, rounds_up: bool) -> SqlResult<Expr> {
         if let Some(Ok(ms)) = value
             .as_constant()
             .and_then(Value::as_str)
@@ -138,15 +142,16 @@ impl Binder<'_> {
             );
         }
         Ok(Expr::strict_call(
-            "MILLISECONDS",
+            if rounds_up {
+                "CEIL MILLISECONDS"
+            } else {
+                "MILLISECONDS"
+            },
             Type::BigInt,
             vec![time],
-            |values| {
-                Ok(if let Value::Timestamp(ms) = values[0] {
-                    Value::BigInt(ms)
-                } else {
-                    Value::Null
-                })
+            move |values| {
+                let is_finer = matches!(values[0], Value::BigInt(_));
+                Ok((milliseconds(&values[0]) + i64::from(rounds_up && is_finer)).into())
             },
         ))
     }

@@ -273,7 +273,7 @@ fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
                 &syntax::CastType::Sql(Type::Timestamp.to_sql()),
                 false,
             )?;
-            parts[1].as_i64().map(|ms| ms.to_string())
+            parts[1].as_i64().map(|micros| micros.to_string())
         }
         (Type::Integer | Type::BigInt | Type::Null, number) => {
             number.as_i64().map(|number| number.to_string())

@@ -1,7 +1,8 @@
 //! Functions that extract date parts, and that truncate or bucket times.
 
 use bigdecimal::BigDecimal;
-use ottla_java::time::calendar::{DAY_MS, civil, epoch_day, month_length};
+use ottla_java::time::calendar::{civil, epoch_day, month_length};
+use ottla_sql_language::times::{DAY_US, timestamp_value};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Any, Span, Text, Timestamp};
@@ -9,9 +10,9 @@ use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::operators::decimals::ANY_DECIMAL;
-use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, MONTH_MS, out_of_range};
+use crate::operators::interval::{HOUR_US, Interval, MINUTE_US, MONTH_US, on_day, out_of_range};
 use crate::operators::values::{excerpt, integer, no_value};
-use crate::operators::{cast_to, days_as_interval, literal, to_timestamp};
+use crate::operators::{cast_to, days_as_interval, literal, to_timestamp, typed_time_of_day};
 use crate::types::Type;
 
 pub(super) const FUNCTIONS: &[Definition] = &[
@@ -54,7 +55,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
 ];
 
 /// Monday, 3 January 2000: the origin for time buckets, except month-based ones.
-const FIRST_MONDAY_MS: i64 = 946_857_600_000;
+const FIRST_MONDAY_US: i64 = 946_857_600_000_000;
 
 struct Field {
     /// Aliases besides the unit's own names.
@@ -99,48 +100,60 @@ const fn time_field(
 const FIELDS: &[Field] = &[
     date_field(
         &["millennium"],
-        |ms| (year(ms) + 999).div_euclid(1000),
+        |micros| (year(micros) + 999).div_euclid(1000),
         Some(|span| span.months / 12_000),
     ),
     date_field(
         &["century"],
-        |ms| (year(ms) + 99).div_euclid(100),
+        |micros| (year(micros) + 99).div_euclid(100),
         Some(|span| span.months / 1200),
     ),
     date_field(
         &["decade"],
-        |ms| year(ms).div_euclid(10),
+        |micros| year(micros).div_euclid(10),
         Some(|span| span.months / 120),
     ),
     date_field(&["year"], year, Some(|span| span.months / 12)),
-    date_field(&["isoyear"], |ms| civil(iso_week_thursday(ms)).0, None),
+    date_field(
+        &["isoyear"],
+        |micros| civil(iso_week_thursday(micros)).0,
+        None,
+    ),
     date_field(
         &["quarter"],
-        |ms| (civil(days(ms)).1 + 2) / 3,
+        |micros| (civil(days(micros)).1 + 2) / 3,
         Some(|span| span.months % 12 / 3 + 1),
     ),
     date_field(
         &["month"],
-        |ms| civil(days(ms)).1,
+        |micros| civil(days(micros)).1,
         Some(|span| span.months % 12),
     ),
     date_field(
         &["week", "weekofyear"],
-        |ms| (day_of_year(iso_week_thursday(ms)) + 6) / 7,
+        |micros| (day_of_year(iso_week_thursday(micros)) + 6) / 7,
         None,
     ),
     date_field(
         &["day", "dayofmonth"],
-        |ms| civil(days(ms)).2,
-        Some(|span| span.ms / DAY_MS),
+        |micros| civil(days(micros)).2,
+        Some(|span| span.micros / DAY_US),
     ),
     date_field(
         &["dow", "dayofweek", "weekday"],
-        |ms| (days(ms) + 4).rem_euclid(7),
+        |micros| (days(micros) + 4).rem_euclid(7),
         None,
     ),
-    date_field(&["isodow"], |ms| (days(ms) + 3).rem_euclid(7) + 1, None),
-    date_field(&["doy", "dayofyear"], |ms| day_of_year(days(ms)), None),
+    date_field(
+        &["isodow"],
+        |micros| (days(micros) + 3).rem_euclid(7) + 1,
+        None,
+    ),
+    date_field(
+        &["doy", "dayofyear"],
+        |micros| day_of_year(days(micros)),
+        None,
+    ),
     date_field(
         &["timezone", "timezone_hour", "timezone_minute"],
         |_| 0,
@@ -149,54 +162,52 @@ const FIELDS: &[Field] = &[
     time_field(
         &["hour"],
         0,
-        |ms| ms.rem_euclid(DAY_MS) / HOUR_MS,
-        |span| span.ms % DAY_MS / HOUR_MS,
+        |micros| micros.rem_euclid(DAY_US) / HOUR_US,
+        |span| span.micros % DAY_US / HOUR_US,
     ),
     time_field(
         &["minute"],
         0,
-        |ms| ms.rem_euclid(HOUR_MS) / MINUTE_MS,
-        |span| span.ms % HOUR_MS / MINUTE_MS,
+        |micros| micros.rem_euclid(HOUR_US) / MINUTE_US,
+        |span| span.micros % HOUR_US / MINUTE_US,
     ),
     time_field(
         &["second"],
-        3,
-        |ms| ms.rem_euclid(MINUTE_MS),
-        |span| span.ms % MINUTE_MS,
+        6,
+        |micros| micros.rem_euclid(MINUTE_US),
+        |span| span.micros % MINUTE_US,
     ),
     time_field(
         &["millisecond"],
-        0,
-        |ms| ms.rem_euclid(MINUTE_MS),
-        |span| span.ms % MINUTE_MS,
+        3,
+        |micros| micros.rem_euclid(MINUTE_US),
+        |span| span.micros % MINUTE_US,
     ),
     time_field(
-        &["microsecond", "microseconds", "us"],
+        &["microsecond"],
         0,
-        |ms| ms.rem_euclid(MINUTE_MS) * 1000,
-        |span| span.ms % MINUTE_MS * 1000,
+        |micros| micros.rem_euclid(MINUTE_US),
+        |span| span.micros % MINUTE_US,
     ),
-    time_field(&["epoch"], 3, |ms| ms, epoch_ms),
+    time_field(&["epoch"], 6, |micros| micros, epoch_micros),
 ];
 
-fn days(ms: i64) -> i64 {
-    ms.div_euclid(DAY_MS)
+fn days(micros: i64) -> i64 {
+    micros.div_euclid(DAY_US)
 }
 
-fn year(ms: i64) -> i64 {
-    civil(days(ms)).0
+fn year(micros: i64) -> i64 {
+    civil(days(micros)).0
 }
 
 /// Returns the months since January of the year 0.
-fn months(ms: i64) -> i64 {
-    let (year, month, _) = civil(days(ms));
+fn months(micros: i64) -> i64 {
+    let (year, month, _) = civil(days(micros));
     year * 12 + month - 1
 }
 
 fn start_of_month(months: i64) -> Outcome<i64> {
-    epoch_day(0, months + 1, 1)
-        .checked_mul(DAY_MS)
-        .ok_or_else(out_of_range)
+    on_day(epoch_day(0, months + 1, 1), 0)
 }
 
 fn day_of_year(days: i64) -> i64 {
@@ -204,14 +215,16 @@ fn day_of_year(days: i64) -> i64 {
 }
 
 /// Returns the Thursday of a time's week. In ISO 8601 the week belongs to the year of that day.
-fn iso_week_thursday(ms: i64) -> i64 {
-    days(ms) - (days(ms) + 3).rem_euclid(7) + 3
+fn iso_week_thursday(micros: i64) -> i64 {
+    days(micros) - (days(micros) + 3).rem_euclid(7) + 3
 }
 
 /// Returns the length of an interval, with years of 365.25 days as in PostgreSQL.
-pub(super) fn epoch_ms(span: Interval) -> i64 {
-    (span.months / 12 * (365 * DAY_MS + DAY_MS / 4) + span.months % 12 * MONTH_MS)
-        .saturating_add(span.ms)
+pub(super) fn epoch_micros(span: Interval) -> i64 {
+    (span.months / 12)
+        .saturating_mul(365 * DAY_US + DAY_US / 4)
+        .saturating_add(span.months % 12 * MONTH_US)
+        .saturating_add(span.micros)
 }
 
 /// Builds a call that extracts a field of the last argument. `make` gets the value and its scale.
@@ -230,7 +243,9 @@ fn extract_field(
         .iter()
         .find(is_named)
         .ok_or_else(|| call.refusal(&format!("does not know the field {}", excerpt(name))))?;
-    let source = days_as_interval(call.arguments.remove(call.arguments.len() - 1))?;
+    let source = typed_time_of_day(days_as_interval(
+        call.arguments.remove(call.arguments.len() - 1),
+    )?)?;
     let (identity, places) = (
         format!("{} {}", call.identity, field.names[0]),
         field.places,
@@ -283,22 +298,20 @@ fn extract_as_integer(call: Call, name: &str) -> SqlResult<Expr> {
 /// Subtracts field by field. As in PostgreSQL, missing days are borrowed from the earlier month.
 fn age(mut call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 1 {
-        call.arguments.insert(
-            0,
-            literal(Value::Timestamp(days(call.context.now_ms) * DAY_MS)),
-        );
+        let today = days(call.context.now_ms * 1000);
+        call.arguments.insert(0, literal(Value::Date(today as i32)));
     }
     call.takes(&[Timestamp, Timestamp])?
         .build(Type::Interval, |values| {
             let (end, start) = (integer(&values[0]), integer(&values[1]));
             let (earlier, later) = (start.min(end), start.max(end));
-            let ms = (later - start_of_month(months(later))?)
+            let micros = (later - start_of_month(months(later))?)
                 - (earlier - start_of_month(months(earlier))?);
-            let (borrowed, (year, month, _)) = (i64::from(ms < 0), civil(days(earlier)));
-            let ms = ms + borrowed * month_length(year, month) * DAY_MS;
+            let (borrowed, (year, month, _)) = (i64::from(micros < 0), civil(days(earlier)));
+            let micros = micros + borrowed * month_length(year, month) * DAY_US;
             let span = Interval::try_from_parts(
                 Some(months(later) - months(earlier) - borrowed),
-                Some(ms),
+                Some(micros),
             )?;
             Ok(if end < start { span.negated() } else { span }.into())
         })
@@ -312,20 +325,22 @@ fn last_day(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// Returns the start of the bucket containing `ms`. Buckets are aligned to `origin`.
-fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
+/// Returns the start of the bucket containing `micros`. Buckets are aligned to `origin`.
+fn bucket_start(micros: i64, width: Interval, origin: i64) -> Outcome {
     let start = match width {
         Interval {
             months: 0,
-            ms: length @ 1..,
+            micros: length @ 1..,
         } => {
-            let past_start = (i128::from(ms) - i128::from(origin)).rem_euclid(length.into());
-            ms.checked_sub(past_start as i64).ok_or_else(out_of_range)?
+            let past_start = (i128::from(micros) - i128::from(origin)).rem_euclid(length.into());
+            micros
+                .checked_sub(past_start as i64)
+                .ok_or_else(out_of_range)?
         }
         Interval {
             months: length @ 1..,
-            ms: 0,
-        } => start_of_month(months(ms) - (months(ms) - months(origin)).rem_euclid(length))?,
+            micros: 0,
+        } => start_of_month(months(micros) - (months(micros) - months(origin)).rem_euclid(length))?,
         _ => {
             return no_value(format!(
                 "A bucket cannot be {width} wide: it must be positive, and have either months or \
@@ -333,7 +348,7 @@ fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
             ));
         }
     };
-    Ok(Value::Timestamp(start))
+    Ok(timestamp_value(start))
 }
 
 fn bucket(call: Call) -> SqlResult<Expr> {
@@ -341,7 +356,7 @@ fn bucket(call: Call) -> SqlResult<Expr> {
         bucket_start(
             integer(&values[1]),
             Interval::from_value(&values[0]),
-            values.get(2).map_or(FIRST_MONDAY_MS, integer),
+            values.get(2).map_or(FIRST_MONDAY_US, integer),
         )
     })
 }
@@ -365,9 +380,9 @@ fn truncate(call: Call) -> SqlResult<Expr> {
         |unit, values| {
             // Centuries and millennia start in years such as 2001, not 2000.
             let origin = if unit.months >= 1200 {
-                epoch_day(2001, 1, 1) * DAY_MS
+                epoch_day(2001, 1, 1) * DAY_US
             } else {
-                FIRST_MONDAY_MS
+                FIRST_MONDAY_US
             };
             bucket_start(integer(&values[0]), unit, origin)
         },
@@ -391,7 +406,9 @@ fn date_diff(call: Call) -> SqlResult<Expr> {
             let (start, end) = (integer(&values[0]), integer(&values[1]));
             let count = match unit {
                 Interval::WEEK => Some((days(end) - days(start)) / 7),
-                Interval { months: 0, ms } => end.div_euclid(ms).checked_sub(start.div_euclid(ms)),
+                Interval { months: 0, micros } => {
+                    end.div_euclid(micros).checked_sub(start.div_euclid(micros))
+                }
                 Interval { months: length, .. } => {
                     Some(months(end).div_euclid(length) - months(start).div_euclid(length))
                 }

@@ -1,11 +1,13 @@
 //! Warns where a function's result is not PostgreSQL's, mostly because it is ksqlDB's.
 
+use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::{SqlResult, Value};
 use regex::Regex;
 
 use super::Context;
 use crate::expression::Expr;
 use crate::operators::constants::constant_text;
+use crate::operators::interval::MINUTE_US;
 use crate::operators::values::{double, integer, items, text};
 use crate::types::Type;
 
@@ -27,6 +29,18 @@ pub(crate) fn checked_call(
             .into_iter()
             .map(|argument| check_cast(argument, &Type::String, context))
             .collect();
+    }
+    if matches!((name, &arguments[..]), ("FROM_UNIXTIME" | "EPOCH_MS", [count]) if count.ty.is_number())
+    {
+        // Any count of seconds until 2054 falls in that month. Zero is the same in both units.
+        let check = context.warnings.when(
+            format!(
+                "{name} gave a time in January 1970, because it takes milliseconds; \
+                 TO_TIMESTAMP takes seconds"
+            ),
+            |values| (1..31 * DAY_MS).contains(&integer(&values[0])),
+        );
+        return Ok(check.on_call(super::call(name, arguments.clone(), context)?, &arguments));
     }
     let Some((difference, test)) = difference(name, &arguments) else {
         return super::call(name, arguments, context);
@@ -189,7 +203,7 @@ pub(crate) fn check_cast(value: Expr, to: &Type, context: &Context) -> Expr {
         ),
         (Type::Time, Type::String) => (
             "a TIME becomes text without :00 seconds; format it with TO_CHAR",
-            |time| integer(time) % 60_000 == 0,
+            |time| integer(time) % MINUTE_US == 0,
         ),
         (Type::Array(_), Type::String) => (
             "an ARRAY becomes text such as [1, 2]; use ARRAY_TO_STRING or TO_JSON_STRING",

@@ -7,8 +7,11 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 use super::binding::Call;
 use crate::expression::Expr;
 use crate::function::Function;
-use crate::operators::values::null_result;
-use crate::operators::{stream_plan, to_date, to_display_expr, to_integer, to_timestamp};
+use crate::operators::constants::constant_text;
+use crate::operators::values::{milliseconds, null_result};
+use crate::operators::{
+    spell_microseconds, stream_plan, to_date, to_display_expr, to_integer, to_timestamp,
+};
 use crate::types::Type;
 
 pub(super) fn call(call: Call) -> SqlResult<Expr> {
@@ -18,12 +21,27 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
         return Err(call.refusal("is not a scalar function"));
     };
     let (name, variants) = (function.name, function.variants());
+    let pattern = call.arguments.get(1).and_then(constant_text);
+    if name.contains("_TIME") && pattern.is_some_and(|pattern| pattern.contains("SSSS")) {
+        call.context.warnings.add(&format!(
+            "{name} keeps only milliseconds; STRFTIME and STRPTIME have microseconds as %f"
+        ));
+    }
+
     let mut arguments = Vec::new();
     for (position, argument) in call.arguments.into_iter().enumerate() {
         // Normalize decimal scales, because ksqlDB's functions treat 1.5 and 1.50 as different.
         arguments.push(to_display_expr(
             match declared_param_types(&variants, position)[..] {
-                ["TIMESTAMP"] => to_timestamp(argument, name)?,
+                ["TIMESTAMP"] if name == "CONVERT_TZ" => {
+                    let check = call.context.warnings.when(
+                        "CONVERT_TZ drops microseconds; AT TIME ZONE keeps them".to_owned(),
+                        |values| matches!(values[0], Value::BigInt(_)),
+                    );
+                    in_milliseconds(check.on_value(to_timestamp(argument, name)?))
+                }
+                ["TIMESTAMP"] => in_milliseconds(to_timestamp(argument, name)?),
+                ["TIME"] if argument.ty == Type::Time => in_milliseconds(argument),
                 ["DATE"] => to_date(argument, name)?,
                 _ => argument,
             },
@@ -48,8 +66,13 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
         }
     };
     let ty = compiled.sql_type().map_or(Type::Null, Type::from);
-    let function = Function::new(format!("KSQL {name}"), move |values| {
-        stream_plan::evaluate(&compiled, values)
+    let json_of = arguments
+        .first()
+        .filter(|_| name == "TO_JSON_STRING")
+        .map(|value| value.ty.clone());
+    let function = Function::new(format!("KSQL {name}"), move |values| match &json_of {
+        Some(ty) => stream_plan::evaluate(&compiled, &[spell_microseconds(&values[0], ty)?]),
+        None => stream_plan::evaluate(&compiled, values),
     })
     .accepting_null();
     let is_volatile = matches!(name, "RANDOM" | "UUID") && arguments.is_empty();
@@ -62,6 +85,24 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
         ty,
         arguments,
     ))
+}
+
+/// Truncates a TIME or a TIMESTAMP.
+fn in_milliseconds(time: Expr) -> Expr {
+    let is_of_day = time.ty == Type::Time;
+    Expr::strict_call(
+        "WHOLE MILLISECONDS",
+        time.ty.clone(),
+        vec![time],
+        move |values| {
+            let ms = milliseconds(&values[0]);
+            Ok(if is_of_day {
+                Value::Time(ms as i32)
+            } else {
+                Value::Timestamp(ms)
+            })
+        },
+    )
 }
 
 fn types_of(arguments: &[Expr]) -> Vec<Type> {

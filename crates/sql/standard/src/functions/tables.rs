@@ -1,6 +1,7 @@
 //! The table functions. Each gives an array with one element for each of its rows.
 
 use ottla_sql_functions::{FailureCallback, Meter};
+use ottla_sql_language::times::timestamp_value;
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Integer, List, Span, Text, Timestamp};
@@ -143,16 +144,20 @@ fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
             if step.length() == 0 {
                 return zero_step_error();
             }
-            let is_within = |ms: &i64| {
-                if *ms == end {
+            let is_within = |micros: &i64| {
+                if *micros == end {
                     includes_end
                 } else {
-                    (*ms < end) == (step.length() > 0)
+                    (*micros < end) == (step.length() > 0)
                 }
             };
-            let all = std::iter::successors(Some(start), |ms| step.added_to(*ms).ok());
-            collect_array(&mut all.take_while(is_within).map(|ms| Ok(Value::Timestamp(ms))))
-                .map_err(series_too_long_error)
+            let all = std::iter::successors(Some(start), |micros| step.added_to(*micros).ok());
+            collect_array(
+                &mut all
+                    .take_while(is_within)
+                    .map(|micros| Ok(timestamp_value(micros))),
+            )
+            .map_err(series_too_long_error)
         })
 }
 

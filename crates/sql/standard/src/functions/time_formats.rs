@@ -2,7 +2,7 @@
 
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
-use ottla_java::time::calendar::DAY_MS;
+use ottla_sql_language::times::{DAY_US, timestamp_value};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Text, Timestamp};
@@ -208,9 +208,9 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
     ))
 }
 
-fn format_time(ms: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
+fn format_time(micros: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
     let time =
-        BrokenDownTime::from(&jiff::Timestamp::from_millisecond(ms)?.to_zoned(TimeZone::UTC));
+        BrokenDownTime::from(&jiff::Timestamp::from_microsecond(micros)?.to_zoned(TimeZone::UTC));
     let mut whole = String::new();
     for FormatSegment {
         format,
@@ -282,8 +282,8 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
         match Interval::from_value(&values[0]) {
             Interval {
                 months: 0,
-                ms: ms @ 0..DAY_MS,
-            } => Ok(Value::Timestamp(ms)),
+                micros: micros @ 0..DAY_US,
+            } => Ok(timestamp_value(micros)),
             other => no_value(format!(
                 "TO_CHAR takes an interval of 0 to 24 hours, not {other}"
             )),
@@ -291,7 +291,7 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
     });
     print(call, |template| {
         let pieces = from_template(template)?;
-        let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_MS, &pieces).ok();
+        let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_US, &pieces).ok();
         if has_date {
             Err("A TIME or an INTERVAL has no date to format. Use EXTRACT".to_owned())
         } else {
@@ -336,11 +336,11 @@ fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Text])?;
     let formats = compile_format_arg(&call, translate)?;
     let is_date = call.identity == "TO_DATE";
-    let to_value = move |ms: i64| {
+    let to_value = move |micros: i64| {
         if is_date {
-            Value::Date(ms.div_euclid(DAY_MS) as i32)
+            Value::Date(micros.div_euclid(DAY_US) as i32)
         } else {
-            Value::Timestamp(ms)
+            timestamp_value(micros)
         }
     };
     call.build(
@@ -387,5 +387,5 @@ fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
                 .to_timestamp(time.to_datetime()?)?
         }
     };
-    Ok(instant.as_microsecond().div_euclid(1000))
+    Ok(instant.as_microsecond())
 }

@@ -4,6 +4,7 @@ use bigdecimal::BigDecimal;
 use ottla_java::time::ZoneId;
 use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
 use ottla_sql_language::ast::ArithmeticOperator::{self, Add, Multiply, Subtract};
+use ottla_sql_language::times::{SECOND_US, time_value, timestamp_value};
 use ottla_sql_language::{SqlResult, Value};
 
 use super::binding::Param::{Any, Integer, Number, Span, Text, Timestamp};
@@ -13,11 +14,9 @@ use crate::expression::{Expr, Origin};
 use crate::function::{Function, Outcome};
 use crate::operators::constants::{constant_text, literal, parse_if_numeric};
 use crate::operators::decimals::{exact, nearest_integer};
-use crate::operators::interval::{HOUR_MS, Interval, MINUTE_MS, out_of_range};
-use crate::operators::values::{double, excerpt, integer, no_value, text};
-use crate::operators::{
-    arithmetic, cast_to, coerce, days_as_interval, time_form, to_date, to_timestamp,
-};
+use crate::operators::interval::{HOUR_US, Interval, MINUTE_US, on_day, out_of_range};
+use crate::operators::values::{double, excerpt, integer, milliseconds, no_value, text};
+use crate::operators::{arithmetic, cast_to, coerce, days_as_interval, to_date, to_timestamp};
 use crate::types::{TimeForm, Type};
 
 pub(super) const FUNCTIONS: &[Definition] = &[
@@ -43,13 +42,11 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     }),
     (&["MAKE_TIME"], |call| {
         call.takes(&[Integer, Integer, Number])?
-            .build(Type::Time, |values| make_time(values).map(Value::Time))
+            .build(Type::Time, |values| make_time(values).map(time_value))
     }),
     (&["MAKE_TIMESTAMP"], |call| {
         let body = |values: &[Value]| {
-            Ok(Value::Timestamp(
-                i64::from(date(values)?) * DAY_MS + i64::from(make_time(&values[3..])?),
-            ))
+            on_day(date(values)?.into(), make_time(&values[3..])?).map(timestamp_value)
         };
         call.takes(&[Integer, Integer, Integer, Integer, Integer, Number])?
             .build(Type::Timestamp, body)
@@ -189,18 +186,15 @@ fn date(values: &[Value]) -> Outcome<i32> {
     Ok(epoch_day(year, month, day) as i32)
 }
 
-/// Builds a TIME from hour, minute and second arguments.
-fn make_time(values: &[Value]) -> Outcome<i32> {
+/// Returns the microseconds of hour, minute and second arguments.
+fn make_time(values: &[Value]) -> Outcome<i64> {
     let (hour, minute, seconds) = (integer(&values[0]), integer(&values[1]), double(&values[2]));
     if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {
         return no_value(format!(
             "There is no time {hour:02}:{minute:02}:{seconds:02}"
         ));
     }
-    Ok(
-        (hour * HOUR_MS + minute * MINUTE_MS + ((seconds * 1000.0).round() as i64).min(59_999))
-            as i32,
-    )
+    Ok(hour * HOUR_US + minute * MINUTE_US + ((seconds * 1e6).round() as i64).min(MINUTE_US - 1))
 }
 
 fn from_seconds(mut call: Call) -> SqlResult<Expr> {
@@ -215,8 +209,8 @@ fn from_seconds(mut call: Call) -> SqlResult<Expr> {
             .map(|[moment]| moment);
     }
     call.takes(&[Number])?.build(Type::Timestamp, |values| {
-        nearest_integer(&(&*exact(&values[0])? * BigDecimal::from(1000)))
-            .map(Value::Timestamp)
+        nearest_integer(&(&*exact(&values[0])? * BigDecimal::from(SECOND_US)))
+            .map(timestamp_value)
             .ok_or_else(out_of_range)
     })
 }
@@ -238,11 +232,11 @@ fn to_milliseconds(call: Call) -> SqlResult<Expr> {
     };
     if *call.ty(0) == Type::Interval {
         return call.takes(&[Span])?.build(Type::BigInt, |values| {
-            Ok(calendar::epoch_ms(Interval::from_value(&values[0])).into())
+            Ok((calendar::epoch_micros(Interval::from_value(&values[0])) / 1000).into())
         });
     }
     call.takes(&[Timestamp])?
-        .build(Type::BigInt, |values| Ok(integer(&values[0]).into()))
+        .build(Type::BigInt, |values| Ok(milliseconds(&values[0]).into()))
 }
 
 /// Converts an instant to a time zone's local time, or a local time in that zone to an instant.
@@ -254,7 +248,7 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
         let message = "AT TIME ZONE reads a text without an offset as UTC here; cast it to \
                        TIMESTAMPTZ, or to TIMESTAMP for a local time";
         let check = call.context.warnings.when(message.to_owned(), |values| {
-            time_form(text(&values[0])) == TimeForm::Local
+            TimeForm::of(text(&values[0])) == TimeForm::Local
         });
         *time = check.on_value(time.clone());
     }
@@ -278,15 +272,16 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
         Type::Timestamp,
         call.arguments,
         move |values| {
-            let ms = integer(&values[1]);
+            let ms = milliseconds(&values[1]);
             zones.with(&values[0], |zone| {
                 let seconds = if is_local {
                     -offset_of_local_time(zone, ms)
                 } else {
                     zone.offset_at(ms)
                 };
-                ms.checked_add(seconds * 1000)
-                    .map(Value::Timestamp)
+                integer(&values[1])
+                    .checked_add(seconds * SECOND_US)
+                    .map(timestamp_value)
                     .ok_or_else(out_of_range)
             })
         },

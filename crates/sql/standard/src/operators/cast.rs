@@ -8,6 +8,7 @@ use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_functions::{Settings, format_date, format_timestamp, time_text};
 use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::standard::CastType;
+use ottla_sql_language::times::{DAY_US, parse_instant, time_of_day, time_value, timestamp_value};
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text};
 use ottla_wire::internal::java::{number, trim};
 
@@ -15,15 +16,14 @@ use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
 use super::epoch_times::as_epoch_count;
 use super::field_names::position_of;
 use super::interval::{Interval, out_of_range};
-use super::presentation::{display_type, to_display_value};
+use super::presentation::{display_type, spell_microseconds, to_display_value};
 use super::stream_plan;
-use super::time_text::{parse_instant, time_of_day};
 use super::values::{
-    check_value_size, collect_array, double, excerpt, integer, items, no_value, text,
+    check_value_size, collect_array, double, excerpt, integer, items, milliseconds, no_value, text,
 };
 use crate::expression::{Expr, Origin};
 use crate::function::{Failure, Outcome};
-use crate::types::Type;
+use crate::types::{TimeForm, Type};
 
 /// Converts a value that is not NULL.
 pub(super) type Conversion = Arc<dyn Fn(&Value) -> Outcome + Send + Sync>;
@@ -111,6 +111,14 @@ fn unsupported(from: &Type, to: &Type) -> SqlError {
 /// Coerces an operand to TIMESTAMP. `user` names the function or operator in errors.
 pub(crate) fn to_timestamp(value: Expr, user: &str) -> SqlResult<Expr> {
     to_date_or_timestamp(value, &Type::Timestamp, user)
+}
+
+/// Converts a time of day that is held as text to a TIME. Other values are unchanged.
+pub(crate) fn typed_time_of_day(value: Expr) -> SqlResult<Expr> {
+    match value.ty {
+        Type::TimeText(TimeForm::OfDay) => cast_to(value, &Type::Time),
+        _ => Ok(value),
+    }
 }
 
 pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
@@ -233,18 +241,16 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Opt
             })
         }
         (Type::Timestamp, Type::Date) => conversion_from_fn(|value| {
-            i32::try_from(integer(value).div_euclid(DAY_MS))
+            i32::try_from(milliseconds(value).div_euclid(DAY_MS))
                 .map(Value::Date)
                 .map_err(|_| out_of_range())
         }),
-        (Type::Timestamp, Type::Time) => {
-            conversion_from_fn(|value| Ok(Value::Time(integer(value).rem_euclid(DAY_MS) as i32)))
-        }
+        (Type::Timestamp, Type::Time) => conversion_from_fn(|value| Ok(time_value(integer(value)))),
         (Type::Date, Type::Timestamp) => {
             conversion_from_fn(|value| Ok(Value::Timestamp(integer(value) * DAY_MS)))
         }
         (Type::Time, Type::Interval) => {
-            conversion_from_fn(|value| Ok(Interval::from_ms(integer(value)).into()))
+            conversion_from_fn(|value| Ok(Interval::from_micros(integer(value)).into()))
         }
         (Type::Boolean, _) if to.is_number() => {
             let convert = conversion(&Type::Integer, to, digits)?;
@@ -306,21 +312,26 @@ fn to_text(from: &Type) -> Option<Conversion> {
             stream_plan::compile(&cast.into(), &[display_type(&from)], &Settings::default())
                 .ok()?;
         return conversion_from_fn(move |value| {
-            stream_plan::evaluate(&compiled, &[to_display_value(value, &from)?])
+            stream_plan::evaluate(
+                &compiled,
+                &[to_display_value(&spell_microseconds(value, &from)?, &from)?],
+            )
         });
     }
     conversion_from_fn(move |value| {
-        Ok(match to_display_value(value, &from)? {
-            Value::Boolean(truth) => truth.to_string().into(),
-            Value::Integer(number) => number.to_string().into(),
-            Value::BigInt(number) => number.to_string().into(),
-            Value::Double(number) => double_text(number).into(),
-            Value::Decimal(number) => to_plain_string(&number).into(),
-            Value::Date(days) => format_date(days.into()).into(),
-            Value::Time(ms) => time_text(ms.into()).into(),
-            Value::Timestamp(ms) => format_timestamp(ms).into(),
-            text => text,
-        })
+        Ok(
+            match to_display_value(&spell_microseconds(value, &from)?, &from)? {
+                Value::Boolean(truth) => truth.to_string().into(),
+                Value::Integer(number) => number.to_string().into(),
+                Value::BigInt(number) => number.to_string().into(),
+                Value::Double(number) => double_text(number).into(),
+                Value::Decimal(number) => to_plain_string(&number).into(),
+                Value::Date(days) => format_date(days.into()).into(),
+                Value::Time(ms) => time_text(ms.into()).into(),
+                Value::Timestamp(ms) => format_timestamp(ms).into(),
+                text => text,
+            },
+        )
     })
 }
 
@@ -328,7 +339,6 @@ fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
     // Streaming queries also accept Base64 and partial timestamps.
     let as_in_streams =
         |to: SqlType| ottla_sql_functions::coerce(&text.into(), &SqlType::String, &to);
-    let ms = || parse_instant(text).map(|micros| micros.div_euclid(1000));
     match to {
         Type::Boolean => parse_bool(text).map(Value::Boolean),
         Type::Integer => text.parse().ok().map(Value::Integer),
@@ -340,16 +350,15 @@ fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
         Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
         Type::Bytes => as_in_streams(SqlType::Bytes),
         Type::TimeText(_) => parse_instant(text).map(|_| text.into()),
-        Type::Timestamp => ms()
-            .map(Value::Timestamp)
+        Type::Timestamp => parse_instant(text)
+            .map(timestamp_value)
             .or_else(|| as_in_streams(SqlType::Timestamp)),
-        Type::Date => ms()
-            .map(|ms| Value::Date(ms.div_euclid(DAY_MS) as i32))
+        Type::Date => parse_instant(text)
+            .map(|micros| Value::Date(micros.div_euclid(DAY_US) as i32))
             .or_else(|| as_in_streams(SqlType::Date)),
         Type::Time => time_of_day(text)
-            .map(|micros| micros / 1000)
-            .or_else(ms)
-            .map(|ms| Value::Time(ms.rem_euclid(DAY_MS) as i32)),
+            .or_else(|| parse_instant(text))
+            .map(time_value),
         Type::Interval => Interval::parse(text).map(Value::from),
         _ => None,
     }

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use ottla_sql_language::times::parse_instant;
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::cast::{DecimalRounding, cast_to, is_identity_cast};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::common_decimal_type;
-use super::time_text::{parse_instant, time_form};
 use super::values::excerpt;
 use crate::expression::Expr;
-use crate::types::Type;
+use crate::types::{TimeForm, Type};
 
 /// An operand's type and whether it is constant, since string literals coerce to any type.
 type Operand<'a> = (&'a Type, bool);
@@ -109,7 +109,7 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
         if has_time_text
             && let Some(text) = constant_text(value).filter(|text| parse_instant(text).is_some())
         {
-            value.ty = Type::TimeText(time_form(text));
+            value.ty = Type::TimeText(TimeForm::of(text));
         }
         let is_constant = value.as_constant().is_some();
         common =

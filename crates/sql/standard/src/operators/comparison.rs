@@ -1,6 +1,7 @@
 //! Comparisons, `IN`, and the keys by which values are ordered.
 
 use ottla_sql_language::ast::ComparisonOperator;
+use ottla_sql_language::times::{parse_instant, time_of_day};
 use ottla_sql_language::{SqlError, SqlResult, Value};
 use ottla_wire::internal::SharedSort;
 
@@ -13,8 +14,7 @@ use super::interval::Interval;
 use super::leaves::{map_leaf_types, map_leaves};
 use super::nested;
 use super::time_arithmetic::days_as_interval;
-use super::time_text::parse_instant;
-use super::values::{excerpt, integer, items, text};
+use super::values::{excerpt, items, text};
 use crate::expression::{Expr, Kind};
 use crate::function::{Failure, Function, Outcome};
 use crate::ordering;
@@ -37,13 +37,6 @@ pub(crate) fn compare(operator: ComparisonOperator, left: Expr, right: Expr) -> 
 pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)> {
     let left = coerce_constant(coerce_inferred(left, &right)?, &right);
     let right = coerce_constant(coerce_inferred(right, &left)?, &left);
-    if left.ty != right.ty
-        && is_instant(&left)
-        && is_instant(&right)
-        && (left.ty.is_time_text() || right.ty.is_time_text())
-    {
-        return Ok((microseconds(left)?, microseconds(right)?));
-    }
     let Some(common) = common_type(
         (&left.ty, left.as_constant().is_some()),
         (&right.ty, right.as_constant().is_some()),
@@ -103,16 +96,14 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let Some(value) = constant.as_constant() else {
         return constant;
     };
-    if let Some(micros) = constant_text(&constant).and_then(parse_instant) {
-        // A TIMESTAMP would lose the microseconds.
-        let is_time = other.ty.is_time_text() || other.ty == Type::Timestamp && micros % 1000 != 0;
-        return if is_time {
-            Expr {
-                ty: Type::TimeText(TimeForm::Instant),
-                ..constant
-            }
-        } else {
-            constant
+    if let (Some(text), Type::TimeText(form)) = (constant_text(&constant), &other.ty) {
+        let form = match form {
+            TimeForm::OfDay => time_of_day(text).map(|_| TimeForm::OfDay),
+            _ => parse_instant(text).map(|_| TimeForm::Instant),
+        };
+        return Expr {
+            ty: form.map_or(constant.ty, Type::TimeText),
+            ..constant
         };
     }
     let can_narrow = match (&constant.ty, &other.ty) {
@@ -135,29 +126,6 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
             .then(|| Expr::constant(narrowed, other.ty.clone()))
     };
     can_narrow.then(narrow).flatten().unwrap_or(constant)
-}
-
-fn is_instant(side: &Expr) -> bool {
-    matches!(side.ty, Type::TimeText(_) | Type::Date | Type::Timestamp)
-}
-
-fn microseconds(side: Expr) -> SqlResult<Expr> {
-    if side.ty.is_time_text() {
-        let key = |values: &[Value]| key_of(&values[0], &Type::TimeText(TimeForm::Instant));
-        return Ok(Expr::strict_call(
-            "TEXT MICROSECONDS",
-            Type::BigInt,
-            vec![side],
-            key,
-        ));
-    }
-    let body = |values: &[Value]| Ok(integer(&values[0]).saturating_mul(1000).into());
-    Ok(Expr::strict_call(
-        "MICROSECONDS",
-        Type::BigInt,
-        vec![cast_to(side, &Type::Timestamp)?],
-        body,
-    ))
 }
 
 /// Returns whether values can be equal although they print differently.
@@ -188,6 +156,7 @@ pub(crate) fn key_of(value: &Value, ty: &Type) -> Outcome {
     map_leaves(value, ty, true, &|leaf, ty| match ty {
         Type::Interval => Ok(Interval::from_value(leaf).length().into()),
         Type::TimeText(TimeForm::Epoch { digits, .. }) => epoch_count(leaf, *digits),
+        Type::TimeText(TimeForm::OfDay) => epoch_count(leaf, 6),
         Type::TimeText(_) => {
             let unreadable =
                 || Failure::NoValue(format!("Cannot read {} as TIMESTAMP", excerpt(text(leaf))));
@@ -323,10 +292,7 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
         }
     };
     let value = if item.is_time_text() {
-        coerce_constant(
-            value,
-            &Expr::constant(Value::Null, Type::TimeText(TimeForm::Instant)),
-        )
+        coerce_constant(value, &Expr::constant(Value::Null, item.clone()))
     } else {
         value
     };

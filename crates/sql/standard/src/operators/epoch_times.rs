@@ -1,9 +1,9 @@
-//! Times that a schema stores as a count since 1970, such as Avro's `timestamp-micros`. They are
-//! shown as text, and are that count wherever a number is expected, as in a declared stream.
+//! Times that a schema stores as a count, such as Avro's `timestamp-micros` and `time-micros`. They
+//! are shown as text, and are that count wherever a number is expected, as in a declared stream.
 
 use ottla_sql_language::Value;
+use ottla_sql_language::times::parse_count;
 
-use super::time_text::parse_instant;
 use super::values::{checked_integer, text};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -11,10 +11,10 @@ use crate::types::{TimeForm, Type};
 
 /// Returns the digits of a second that the count has.
 pub(crate) fn epoch_digits(ty: &Type) -> Option<u8> {
-    if let Type::TimeText(TimeForm::Epoch { digits, .. }) = ty {
-        Some(*digits)
-    } else {
-        None
+    match ty {
+        Type::TimeText(TimeForm::Epoch { digits, .. }) => Some(*digits),
+        Type::TimeText(TimeForm::OfDay) => Some(6),
+        _ => None,
     }
 }
 
@@ -29,15 +29,5 @@ pub(crate) fn as_epoch_count(value: Expr) -> Expr {
 }
 
 pub(super) fn epoch_count(time: &Value, digits: u8) -> Outcome {
-    let last_digits = text(time)
-        .split_once('.')
-        .and_then(|(_, fraction)| fraction.get(6..9)?.parse::<i128>().ok());
-    let nanos = parse_instant(text(time))
-        .map(|micros| i128::from(micros) * 1000 + last_digits.unwrap_or(0));
-    checked_integer(
-        nanos.and_then(|nanos| {
-            i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()
-        }),
-        false,
-    )
+    checked_integer(parse_count(text(time), digits), false)
 }

@@ -3,37 +3,42 @@
 use std::fmt;
 
 use bigdecimal::{BigDecimal, RoundingMode};
-use ottla_java::time::calendar::{DAY_MS, civil, epoch_day, month_length};
+use ottla_java::time::calendar::{civil, epoch_day, month_length};
 use ottla_sql_language::Value;
+use ottla_sql_language::times::{DAY_US, SECOND_US};
 
 use super::decimals::{self, nearest_integer};
 use super::values::{integer, items};
 use crate::function::{Failure, Outcome};
 
-pub(crate) const MINUTE_MS: i64 = 60_000;
-pub(crate) const HOUR_MS: i64 = 3_600_000;
+pub(crate) const MINUTE_US: i64 = 60 * SECOND_US;
+pub(crate) const HOUR_US: i64 = 60 * MINUTE_US;
 /// A 30-day month, used like in PostgreSQL for comparisons and fractional months.
-pub(crate) const MONTH_MS: i64 = 30 * DAY_MS;
+pub(crate) const MONTH_US: i64 = 30 * DAY_US;
 
 /// The maximum length of an interval string, which also bounds the numbers in it.
 const MAX_TEXT_LEN: usize = 200;
 
 const UNITS: &[(&[&str], Interval)] = &[
     (
+        &["microsecond", "microseconds", "us", "usec", "usecs"],
+        Interval::from_micros(1),
+    ),
+    (
         &["millisecond", "milliseconds", "ms", "msec", "msecs"],
-        Interval::from_ms(1),
+        Interval::from_micros(1000),
     ),
     (
         &["second", "seconds", "s", "sec", "secs"],
-        Interval::from_ms(1000),
+        Interval::from_micros(SECOND_US),
     ),
     (
         &["minute", "minutes", "m", "min", "mins"],
-        Interval::from_ms(MINUTE_MS),
+        Interval::from_micros(MINUTE_US),
     ),
     (
         &["hour", "hours", "h", "hr", "hrs"],
-        Interval::from_ms(HOUR_MS),
+        Interval::from_micros(HOUR_US),
     ),
     (&["day", "days", "d"], Interval::DAY),
     (&["week", "weeks", "w"], Interval::WEEK),
@@ -54,11 +59,11 @@ const UNITS: &[(&[&str], Interval)] = &[
     ),
 ];
 
-/// Months and milliseconds. Months fit in an INT, and negating either part cannot overflow.
+/// Months and microseconds. Months fit in an INT, and negating either part cannot overflow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Interval {
     pub(crate) months: i64,
-    pub(crate) ms: i64,
+    pub(crate) micros: i64,
 }
 
 pub(crate) fn out_of_range() -> Failure {
@@ -67,24 +72,31 @@ pub(crate) fn out_of_range() -> Failure {
     )
 }
 
-impl Interval {
-    pub(crate) const DAY: Interval = Interval::from_ms(DAY_MS);
-    pub(crate) const WEEK: Interval = Interval::from_ms(7 * DAY_MS);
+/// Returns the microseconds since 1970 of a time of day on a date.
+pub(crate) fn on_day(days: i64, time: i64) -> Outcome<i64> {
+    days.checked_mul(DAY_US)
+        .and_then(|midnight| midnight.checked_add(time))
+        .ok_or_else(out_of_range)
+}
 
-    pub(crate) const fn from_ms(ms: i64) -> Interval {
-        Interval { months: 0, ms }
+impl Interval {
+    pub(crate) const DAY: Interval = Interval::from_micros(DAY_US);
+    pub(crate) const WEEK: Interval = Interval::from_micros(7 * DAY_US);
+
+    pub(crate) const fn from_micros(micros: i64) -> Interval {
+        Interval { months: 0, micros }
     }
 
     pub(crate) const fn from_months(months: i64) -> Interval {
-        Interval { months, ms: 0 }
+        Interval { months, micros: 0 }
     }
 
     /// Range-checks both parts. `None` means that the caller's arithmetic overflowed.
-    pub(crate) fn try_from_parts(months: Option<i64>, ms: Option<i64>) -> Outcome<Interval> {
+    pub(crate) fn try_from_parts(months: Option<i64>, micros: Option<i64>) -> Outcome<Interval> {
         let months = months.filter(|months| months.unsigned_abs() <= i32::MAX as u64);
         months
-            .zip(ms.filter(|ms| *ms != i64::MIN))
-            .map(|(months, ms)| Interval { months, ms })
+            .zip(micros.filter(|micros| *micros != i64::MIN))
+            .map(|(months, micros)| Interval { months, micros })
             .ok_or_else(out_of_range)
     }
 
@@ -92,7 +104,7 @@ impl Interval {
         let part = |index: usize| items(value).get(index).map_or(0, integer);
         Interval {
             months: part(0),
-            ms: part(1),
+            micros: part(1),
         }
     }
 
@@ -104,22 +116,24 @@ impl Interval {
             .map(|(_, length)| *length)
     }
 
-    /// Returns the total length in milliseconds, for comparisons.
+    /// Returns the total length in microseconds, for comparisons.
     pub(crate) fn length(self) -> i64 {
-        self.months.saturating_mul(MONTH_MS).saturating_add(self.ms)
+        self.months
+            .saturating_mul(MONTH_US)
+            .saturating_add(self.micros)
     }
 
     pub(crate) fn negated(self) -> Interval {
         Interval {
             months: self.months.saturating_neg(),
-            ms: self.ms.saturating_neg(),
+            micros: self.micros.saturating_neg(),
         }
     }
 
     pub(crate) fn plus(self, other: Interval) -> Outcome<Interval> {
         Interval::try_from_parts(
             self.months.checked_add(other.months),
-            self.ms.checked_add(other.ms),
+            self.micros.checked_add(other.micros),
         )
     }
 
@@ -127,7 +141,7 @@ impl Interval {
         if let Some(factor) = factor.as_i64() {
             return Interval::try_from_parts(
                 self.months.checked_mul(factor),
-                self.ms.checked_mul(factor),
+                self.micros.checked_mul(factor),
             );
         }
         let factor = decimals::exact(factor)?;
@@ -141,22 +155,20 @@ impl Interval {
     ) -> Outcome<Interval> {
         let months = scale(&self.months.into())?;
         let whole_months = months.with_scale_round(0, RoundingMode::Down);
-        let ms = scale(&self.ms.into())? + (&months - &whole_months) * BigDecimal::from(MONTH_MS);
-        Interval::try_from_parts(nearest_integer(&whole_months), nearest_integer(&ms))
+        let micros =
+            scale(&self.micros.into())? + (&months - &whole_months) * BigDecimal::from(MONTH_US);
+        Interval::try_from_parts(nearest_integer(&whole_months), nearest_integer(&micros))
     }
 
     /// Adds the months first, clamping the day to the end of the month.
-    pub(crate) fn added_to(self, mut ms: i64) -> Outcome<i64> {
+    pub(crate) fn added_to(self, mut micros: i64) -> Outcome<i64> {
         if self.months != 0 {
-            let (year, month, day) = civil(ms.div_euclid(DAY_MS));
+            let (year, month, day) = civil(micros.div_euclid(DAY_US));
             let month = month + self.months;
             let days = epoch_day(year, month, day.min(month_length(year, month)));
-            ms = days
-                .checked_mul(DAY_MS)
-                .and_then(|midnight| midnight.checked_add(ms.rem_euclid(DAY_MS)))
-                .ok_or_else(out_of_range)?;
+            micros = on_day(days, micros.rem_euclid(DAY_US))?;
         }
-        ms.checked_add(self.ms).ok_or_else(out_of_range)
+        micros.checked_add(self.micros).ok_or_else(out_of_range)
     }
 
     /// Reads `1 day 2.5 hours`, `3 days 04:05:06`, `2 months ago` or `P1DT2H`. A bare number is
@@ -182,7 +194,9 @@ impl Interval {
             let (unit, after) = split_while(after, |character| character.is_ascii_alphabetic());
             let term = match unit {
                 "" if amount.contains(':') => Interval::parse_clock_time(amount)?,
-                "" if after.is_empty() => Interval::from_ms(1000).multiply_by_literal(amount)?,
+                "" if after.is_empty() => {
+                    Interval::from_micros(SECOND_US).multiply_by_literal(amount)?
+                }
                 _ => Interval::unit(unit)?.multiply_by_literal(amount)?,
             };
             (rest, sum) = (after, sum.plus(term).ok()?);
@@ -199,13 +213,16 @@ impl Interval {
     /// Reads `-04:05` or `04:05:06.789`.
     fn parse_clock_time(text: &str) -> Option<Interval> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-        let (mut units, mut sum) = ([HOUR_MS, MINUTE_MS, 1000].into_iter(), Interval::default());
+        let (mut units, mut sum) = (
+            [HOUR_US, MINUTE_US, SECOND_US].into_iter(),
+            Interval::default(),
+        );
         for amount in unsigned.split(':') {
             let unit = units.next().filter(|unit| {
-                !amount.contains(['+', '-']) && (*unit == 1000 || !amount.contains('.'))
+                !amount.contains(['+', '-']) && (*unit == SECOND_US || !amount.contains('.'))
             })?;
             sum = sum
-                .plus(Interval::from_ms(unit).multiply_by_literal(amount)?)
+                .plus(Interval::from_micros(unit).multiply_by_literal(amount)?)
                 .ok()?;
         }
         Some(if text.starts_with('-') {
@@ -227,7 +244,7 @@ fn split_while(text: &str, test: fn(char) -> bool) -> (&str, &str) {
 
 impl From<Interval> for Value {
     fn from(interval: Interval) -> Value {
-        Value::structure([interval.months.into(), interval.ms.into()])
+        Value::structure([interval.months.into(), interval.micros.into()])
     }
 }
 
@@ -238,7 +255,7 @@ impl fmt::Display for Interval {
         for (amount, unit) in [
             (self.months / 12, "year"),
             (self.months % 12, "mon"),
-            (self.ms / DAY_MS, "day"),
+            (self.micros / DAY_US, "day"),
         ] {
             if amount != 0 {
                 let (sign, plural) = (
@@ -253,7 +270,7 @@ impl fmt::Display for Interval {
                 (separator, follows_negative) = (" ", amount < 0);
             }
         }
-        let clock = self.ms % DAY_MS;
+        let clock = self.micros % DAY_US;
         if clock == 0 && !separator.is_empty() {
             return Ok(());
         }
@@ -262,15 +279,15 @@ impl fmt::Display for Interval {
             (false, true) => "+",
             (false, false) => "",
         };
-        let ms = clock.abs();
-        let fraction = format!(".{:03}", ms % 1000);
+        let micros = clock.abs();
+        let fraction = format!(".{:06}", micros % SECOND_US);
         let fraction = fraction.trim_end_matches(['0', '.']);
         write!(
             f,
             "{separator}{sign}{:02}:{:02}:{:02}{fraction}",
-            ms / HOUR_MS,
-            ms / MINUTE_MS % 60,
-            ms / 1000 % 60
+            micros / HOUR_US,
+            micros / MINUTE_US % 60,
+            micros / SECOND_US % 60
         )
     }
 }

@@ -21,18 +21,15 @@ pub(crate) mod stream_plan;
 #[cfg(test)]
 pub(crate) mod tests;
 mod time_arithmetic;
-mod time_text;
 pub(crate) mod values;
 
 pub(crate) use self::arithmetic::{arithmetic, may_be_inexact, unary_sign, written_arithmetic};
-pub(crate) use self::cast::{cast, cast_to, to_date, to_integer, to_timestamp};
+pub(crate) use self::cast::{cast, cast_to, to_date, to_integer, to_timestamp, typed_time_of_day};
 pub(crate) use self::common_type::{coerce, unify};
 pub(crate) use self::comparison::{
     coerce_operands, compare, in_array, in_list, key_of, needs_normalization, sort_key,
 };
 pub(crate) use self::constants::literal;
 pub(crate) use self::nested::{array, field, map, structure, subscript};
-pub(crate) use self::presentation::to_display_expr;
+pub(crate) use self::presentation::{spell_microseconds, to_display_expr};
 pub(crate) use self::time_arithmetic::days_as_interval;
-pub use self::time_text::is_time_text;
-pub(crate) use self::time_text::time_form;

@@ -1,6 +1,7 @@
 //! Converts values to their display form.
 
 use ottla_sql_language::Value;
+use ottla_sql_language::times::format_microseconds;
 
 use super::decimals::pad_to_scale;
 use super::interval::Interval;
@@ -42,6 +43,18 @@ pub(super) fn to_display_value(value: &Value, ty: &Type) -> Outcome {
                 pad_to_scale(number, scale.into()).into()
             }
             (_, Type::Interval) => Interval::from_value(leaf).to_string().into(),
+            _ => leaf.clone(),
+        })
+    })
+}
+
+/// Turns the times that ksqlDB's functions cannot format into text.
+pub(crate) fn spell_microseconds(value: &Value, ty: &Type) -> Outcome {
+    map_leaves(value, ty, false, &|leaf, ty| {
+        Ok(match (leaf, ty) {
+            (Value::BigInt(micros), Type::Time | Type::Timestamp) => {
+                format_microseconds(*micros, &ty.to_sql()).into()
+            }
             _ => leaf.clone(),
         })
     })

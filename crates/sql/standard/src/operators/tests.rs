@@ -5,10 +5,11 @@
 //! value x, and `ISO(x)` a column holding a timestamp string.
 
 use bigdecimal::{BigDecimal, Zero};
-use ottla_sql_functions::{Settings, format_timestamp};
+use ottla_sql_functions::Settings;
 use ottla_sql_language::ast::{self, ArithmeticOperator, ComparisonOperator, ExprKind};
 use ottla_sql_language::standard::CastType;
-use ottla_sql_language::{SqlResult, Value, parse_expression};
+use ottla_sql_language::times::{format_microseconds, is_time_text, parse_instant};
+use ottla_sql_language::{SqlResult, SqlType, Value, parse_expression};
 use proptest::prelude::any;
 use proptest::test_runner::TestRunner;
 use regex::Regex;
@@ -247,7 +248,7 @@ fn casts_round_or_report_errors() {
         CAST('' AS BOOLEAN) ==> WARNS
         CAST(true AS INT) ==> 1
         CAST('2026-03' AS TIMESTAMP) ==> 2026-03-01T00:00:00.000
-        CAST('2026-3-7 9:30:00.123999 +01:00' AS TIMESTAMP) ==> 2026-03-07T08:30:00.123
+        CAST('2026-3-7 9:30:00.123999 +01:00' AS TIMESTAMP) ==> 2026-03-07T08:30:00.123999
         CAST('2026-03-07T23:30:00-02' AS DATE) ==> 2026-03-08
         CAST('2026-02-29' AS DATE) ==> WARNS
         CAST('9:30' AS TIME) ==> 09:30
@@ -287,23 +288,52 @@ fn times_and_intervals_have_arithmetic() {
 }
 
 #[test]
+fn times_and_intervals_keep_their_microseconds() {
+    check(
+        "ISO('2026-05-01T10:00:00.001100Z') - ISO('2026-05-01T10:00:00.000900Z') ==> 00:00:00.0002
+        ISO('1969-12-31T23:59:59.999999Z') + INTERVAL('2 us') ==> 1970-01-01T00:00:00.000001
+        ISO('2026-05-01T10:00:00.0009Z') + INTERVAL(100, 'microsecond') ==> 2026-05-01T10:00:00.001
+        CAST('10:00:00.000001' AS TIME) - CAST('10:00' AS TIME) ==> 00:00:00.000001
+        CAST('00:00' AS TIME) - INTERVAL('1 us') ==> 23:59:59.999999
+        DATE('2024-01-31') + CAST('10:00:00.000007' AS TIME) ==> 2024-01-31T10:00:00.000007
+        COL(TO_TIMESTAMP(1.000001)) > TO_TIMESTAMP(1) ==> true
+        COL(TO_TIMESTAMP(1.000001)) > TO_TIMESTAMP(1.001) ==> false
+        INTERVAL('1 second') / 3 ==> 00:00:00.333333
+        DATE_PART('microseconds', ISO('2026-05-01T10:00:01.000002Z')) ==> 1000002
+        DATE_PART('millisecond', ISO('2026-05-01T10:00:01.000002Z')) ==> 1000.002
+        EPOCH(ISO('1970-01-01T00:00:01.000002Z')) ==> 1.000002
+        DATE_DIFF('microsecond', '2026-05-01', '2026-05-01 00:00:00.000005') ==> 5
+        DATE_TRUNC('millisecond', TO_TIMESTAMP(-0.000001)) ==> 1969-12-31T23:59:59.999
+        AGE('2026-05-01 00:00:00.000005', '2026-04-01') ==> 1 mon 00:00:00.000005
+        TIMEZONE('+01:00', TO_TIMESTAMP(0.000001)) ==> 1970-01-01T01:00:00.000001
+        MAKE_TIMESTAMP(2024, 2, 29, 1, 2, 3.000004) ==> 2024-02-29T01:02:03.000004
+        STRFTIME(STRPTIME('01.000002', '%S.%f'), '%f') ==> 000002
+        UNIX_TIMESTAMP(TO_TIMESTAMP(1.002003)) ==> 1002
+        FORMAT_TIME(CAST('10:20:30.456789' AS TIME), 'ss.SSS') ==> 30.456
+        ARRAY_DISTINCT(ARRAY[TO_TIMESTAMP(0.000001), TO_TIMESTAMP(0.000001)]) ==> [1970-01-01T00:00:00.000001]
+        TO_JSON_STRING(TO_TIMESTAMP(0.000001)) ==> \"1970-01-01T00:00:00.000001\"
+        MAKE_TIMESTAMP(5000000, 1, 1, 0, 0, 0) ==> FATAL out of range",
+    );
+}
+
+#[test]
 fn time_and_interval_strings_round_trip() {
     let values = (
-        -62_000_000_000_000..253_000_000_000_000_i64,
+        -62_000_000_000_000_000..253_000_000_000_000_000_i64,
         -30_000..30_000_i64,
         "[0-9a-zé:.+ TZP-]{0,30}",
     );
-    let run = TestRunner::deterministic().run(&values, |(ms, months, noise)| {
+    let run = TestRunner::deterministic().run(&values, |(micros, months, noise)| {
         assert_eq!(
-            time_text::parse_instant(&format_timestamp(ms)),
-            Some(ms * 1000)
+            parse_instant(&format_microseconds(micros, &SqlType::Timestamp)),
+            Some(micros)
         );
         assert_eq!(
-            Interval::parse(&Interval { months, ms }.to_string()),
-            Some(Interval { months, ms })
+            Interval::parse(&Interval { months, micros }.to_string()),
+            Some(Interval { months, micros })
         );
         let text = format!("2024-01-31T10:00{noise}");
-        assert!(!is_time_text(&text) || time_text::parse_instant(&text).is_some());
+        assert!(!is_time_text(&text) || parse_instant(&text).is_some());
         Interval::parse(&noise);
         Ok(())
     });

@@ -1,17 +1,16 @@
 //! Arithmetic on dates, times and intervals.
 
-use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::ast::ArithmeticOperator::{Add, Divide, Multiply, Subtract};
+use ottla_sql_language::times::{DAY_US, parse_instant, time_of_day, time_value, timestamp_value};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::cast::{cast_to, to_integer, to_timestamp};
+use super::cast::{cast_to, to_integer, to_timestamp, typed_time_of_day};
 use super::common_type::coerce;
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::{self, exact};
-use super::interval::{Interval, out_of_range};
+use super::interval::{Interval, on_day, out_of_range};
 use super::mismatch::unsupported;
-use super::time_text;
 use super::values::{checked_integer, double, integer};
 use crate::expression::{Expr, Origin};
 use crate::function::Outcome;
@@ -19,6 +18,7 @@ use crate::types::{TimeForm, Type};
 
 /// Binds arithmetic in which at least one operand is a time or an interval.
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
+    let (left, right) = (typed_time_of_day(left)?, typed_time_of_day(right)?);
     let left = coerce_literal(left, operator, &right.ty)?;
     let right = coerce_literal(right, operator, &left.ty)?;
     let is_moment = |ty: &Type| {
@@ -115,7 +115,7 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
                 cast_to(left, &Type::Date)?.with_origin(Origin::LocalTime),
                 right,
             ],
-            |_, date, time| Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time))),
+            |_, date, time| on_day(integer(date), integer(time)).map(timestamp_value),
         ),
         (Subtract, Type::Date, Type::Date) => call(
             "DAYS",
@@ -156,14 +156,15 @@ pub(crate) fn days_as_interval(value: Expr) -> SqlResult<Expr> {
             value,
         ),
         Origin::EpochDifference(digits) => {
-            let per_ms = 10_f64.powi(i32::from(digits) - 3);
-            let ms = Expr::strict_call("MILLISECONDS", Type::Double, vec![value], move |values| {
-                Ok((double(&values[0]) / per_ms).into())
-            });
+            let per_micro = 10_f64.powi(i32::from(digits) - 6);
+            let micros =
+                Expr::strict_call("MICROSECONDS", Type::Double, vec![value], move |values| {
+                    Ok((double(&values[0]) / per_micro).into())
+                });
             arithmetic(
                 Multiply,
-                Expr::constant(Interval::from_ms(1), Type::Interval),
-                ms,
+                Expr::constant(Interval::from_micros(1), Type::Interval),
+                micros,
             )
         }
         _ => Ok(value),
@@ -193,12 +194,10 @@ fn coerce_literal(operand: Expr, operator: ArithmeticOperator, other: &Type) -> 
         return Ok(parse_if_numeric(operand));
     }
     let to = match other {
-        Type::Time if operator == Subtract && time_text::time_of_day(text).is_some() => Type::Time,
-        _ if time_text::parse_instant(text).is_none() => Type::Interval,
+        Type::Time if operator == Subtract && time_of_day(text).is_some() => Type::Time,
+        _ if parse_instant(text).is_none() => Type::Interval,
         Type::Date => Type::Date,
-        Type::TimeText(TimeForm::Date) if time_text::time_form(text) == TimeForm::Date => {
-            Type::Date
-        }
+        Type::TimeText(TimeForm::Date) if TimeForm::of(text) == TimeForm::Date => Type::Date,
         _ => Type::Timestamp,
     };
     coerce(operand, &to)
@@ -231,15 +230,15 @@ fn scale_interval(operator: ArithmeticOperator, interval: &Value, factor: &Value
 }
 
 fn shifted_time(operator: ArithmeticOperator, time: &Value, interval: &Value) -> Outcome {
-    Ok(Value::Time(
-        (integer(time) + signed_interval(operator, interval).ms % DAY_MS).rem_euclid(DAY_MS) as i32,
+    Ok(time_value(
+        integer(time) + signed_interval(operator, interval).micros % DAY_US,
     ))
 }
 
 fn shifted_timestamp(operator: ArithmeticOperator, timestamp: &Value, interval: &Value) -> Outcome {
     signed_interval(operator, interval)
         .added_to(integer(timestamp))
-        .map(Value::Timestamp)
+        .map(timestamp_value)
 }
 
 fn shifted_date(operator: ArithmeticOperator, date: &Value, days: &Value) -> Outcome {

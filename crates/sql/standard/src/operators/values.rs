@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_java::decimal::double_value;
 use ottla_sql_functions::MAX_VALUE_BYTES;
 use ottla_sql_language::Value;
+use ottla_sql_language::times::microseconds;
 
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
@@ -21,12 +22,20 @@ pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or("")
 }
 
-/// Returns an integer, or the days or milliseconds of a time.
+/// Returns an integer, the days of a date, or the microseconds of a time.
 pub(crate) fn integer(value: &Value) -> i64 {
     match value {
-        Value::Integer(number) | Value::Date(number) | Value::Time(number) => (*number).into(),
-        Value::BigInt(number) | Value::Timestamp(number) => *number,
-        _ => 0,
+        Value::Integer(number) | Value::Date(number) => (*number).into(),
+        Value::BigInt(number) => *number,
+        time => microseconds(time),
+    }
+}
+
+/// Returns the whole milliseconds of a time.
+pub(crate) fn milliseconds(time: &Value) -> i64 {
+    match time {
+        Value::Timestamp(ms) => *ms,
+        _ => microseconds(time).div_euclid(1000),
     }
 }
 

@@ -88,13 +88,11 @@ fn implied_range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
 }
 
 fn number_of(side: &Expr) -> Option<i64> {
-    side.as_constant().and_then(|value| {
-        if let Value::Timestamp(ms) = value {
-            Some(*ms)
-        } else {
-            value.as_i64()
-        }
-    })
+    match side.as_constant()? {
+        Value::Timestamp(ms) => Some(*ms),
+        // A TIMESTAMP with microseconds is in another unit than ROWTIME.
+        number => number.as_i64().filter(|_| side.ty.is_integer()),
+    }
 }
 
 fn refers_to_column(side: &Expr, id: ColumnId) -> bool {

@@ -1,7 +1,7 @@
 //! Parses other databases' type names. ARRAY, MAP and STRUCT use the ksqlDB parser.
 
 use super::errors::{invalid, unsupported};
-use super::expression::{call_node, node};
+use super::expression::{call_node, implicit_literal, node};
 use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::TokenKind;
 use crate::parser::{Parser, integer, sql_type};
@@ -13,7 +13,7 @@ const DECIMAL_TYPE_NAMES: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
 /// The number of decimal digits in `i128::MAX`.
 const HUGEINT_DIGITS: u32 = 39;
 
-/// Times have millisecond precision.
+/// The lowest precision of a time.
 const FRACTION_DIGITS: i64 = 3;
 
 fn built_in(name: &str) -> Option<SqlType> {
@@ -53,7 +53,8 @@ pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
             || built_in(&parser.peek().text.to_ascii_uppercase()).is_some())
 }
 
-/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` and `CHAR(n)` truncate.
+/// Parses the type of a cast. As in PostgreSQL, `VARCHAR(n)` and `CHAR(n)` truncate. So does
+/// `TIMESTAMP(3)`.
 pub(super) fn cast_to(
     parser: &mut Parser<'_>,
     value: Box<Expr>,
@@ -77,8 +78,16 @@ pub(super) fn cast_to(
         .ok()
         .filter(|_| has_length);
     let Some(length) = length else {
+        let has_milliseconds = parser.is_any(0, &["TIMESTAMP", "TIMESTAMPTZ", "DATETIME"])
+            && parser.ahead(1).is("(")
+            && parser.ahead(2).text == "3";
         let to = cast_type(parser)?;
-        return node(parser, ExprKind::Cast { value, to, is_try }, start);
+        let cast = node(parser, ExprKind::Cast { value, to, is_try }, start)?;
+        if !has_milliseconds {
+            return Ok(cast);
+        }
+        let unit = implicit_literal("millisecond", start);
+        return call_node(parser, "DATE_TRUNC", start, vec![unit, *cast], start);
     };
     let place = parser.advance().place;
     parser.position += words + 2;

@@ -1,10 +1,53 @@
-//! Reads times in ISO 8601, to the microsecond. A time without an offset is in UTC.
+//! Times to the microsecond: their values, and ISO 8601. A time without an offset is in UTC.
+//!
+//! In ksqlDB's dialect and in stored rows, times have milliseconds. In standard SQL, a TIME or
+//! TIMESTAMP with further digits is a `Value::BigInt` of microseconds. So each time has exactly one
+//! value, and the rows of both engines need no conversion.
 
-use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
+use ottla_java::time::calendar::{DAY_MS, epoch_day, format_time, format_timestamp, month_length};
 
-use crate::types::TimeForm;
+use crate::types::SqlType;
+use crate::value::Value;
 
-const SECOND_US: i64 = 1_000_000;
+pub const SECOND_US: i64 = 1_000_000;
+pub const DAY_US: i64 = DAY_MS * 1000;
+
+pub fn timestamp_value(micros: i64) -> Value {
+    match micros % 1000 {
+        0 => Value::Timestamp(micros / 1000),
+        _ => Value::BigInt(micros),
+    }
+}
+
+/// Returns the time of day, and ignores whole days.
+pub fn time_value(micros: i64) -> Value {
+    match timestamp_value(micros.rem_euclid(DAY_US)) {
+        Value::Timestamp(ms) => Value::Time(ms as i32),
+        finer => finer,
+    }
+}
+
+/// The inverse of both. It saturates 292,000 years from 1970.
+pub fn microseconds(time: &Value) -> i64 {
+    match *time {
+        Value::Time(ms) => i64::from(ms) * 1000,
+        Value::Timestamp(ms) => ms.saturating_mul(1000),
+        _ => time.as_i64().unwrap_or(0),
+    }
+}
+
+/// Formats a TIME or a TIMESTAMP with six digits of a second.
+pub fn format_microseconds(micros: i64, sql_type: &SqlType) -> String {
+    let format = match sql_type {
+        SqlType::Time => format_time,
+        _ => format_timestamp,
+    };
+    format!(
+        "{}{:03}",
+        format(micros.div_euclid(1000)),
+        micros.rem_euclid(1000)
+    )
+}
 
 /// Returns whether a string is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
 /// `2026-03-07T14:30:00.123456+01:00`.
@@ -17,17 +60,8 @@ pub fn is_time_text(text: &str) -> bool {
     .is_some()
 }
 
-/// Returns the form of a valid time string.
-pub(crate) fn time_form(text: &str) -> TimeForm {
-    match text.split_once(':') {
-        None => TimeForm::Date,
-        Some((_, rest)) if rest.contains(['Z', 'z', 'U', 'u', '+', '-']) => TimeForm::Instant,
-        Some(_) => TimeForm::Local,
-    }
-}
-
 /// Parses microseconds since 1970. Accepts loose forms such as `2026-3-7 9:30 UTC`.
-pub(super) fn parse_instant(text: &str) -> Option<i64> {
+pub fn parse_instant(text: &str) -> Option<i64> {
     Reader {
         rest: text.trim().as_bytes(),
         is_strict: false,
@@ -36,12 +70,22 @@ pub(super) fn parse_instant(text: &str) -> Option<i64> {
 }
 
 /// Parses a string such as `9:30` or `09:30:00.5` to microseconds since midnight.
-pub(super) fn time_of_day(text: &str) -> Option<i64> {
+pub fn time_of_day(text: &str) -> Option<i64> {
     let mut reader = Reader {
         rest: text.as_bytes(),
         is_strict: false,
     };
     reader.clock().filter(|_| reader.rest.is_empty())
+}
+
+/// Parses a timestamp or a time of day to a count that has up to nine `digits` of a second.
+pub fn parse_count(text: &str, digits: u8) -> Option<i64> {
+    let last_digits = text
+        .split_once('.')
+        .and_then(|(_, fraction)| fraction.get(6..9)?.parse::<i128>().ok());
+    let micros = parse_instant(text).or_else(|| time_of_day(text))?;
+    let nanos = i128::from(micros) * 1000 + last_digits.unwrap_or(0);
+    i64::try_from(nanos.div_euclid(10_i128.pow(9 - u32::from(digits)))).ok()
 }
 
 struct Reader<'a> {
@@ -51,7 +95,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn instant(mut self) -> Option<i64> {
-        let midnight = self.date()? * DAY_MS * 1000;
+        let midnight = self.date()? * DAY_US;
         if self.rest.is_empty() {
             return Some(midnight);
         }
