@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use test_support::process::Process;
 use test_support::programs::program;
-use test_support::wait::wait_until;
+use test_support::wait::{eventually, wait_until};
 
 use crate::fixture::SMALL_INTERNAL_TOPICS;
 
@@ -466,6 +466,90 @@ fn a_query_that_bypasses_the_server_keeps_its_piped_output_and_warns_of_deleted_
     assert_eq!(warnings(), "");
     place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}' >d; kafka-delete-records --offset-json-file d"#);
     assert!(warnings().contains("U may have more rows on the server"));
+}
+
+/// Starts a node with SQL, which only the profile `p` names.
+fn with_profile() -> TestEnv {
+    let place = TestEnv::start_with(&["schema-registry", "sql"]);
+    place.ok(
+        "echo ottla.sql.url=$SERVER >p; ottla profile create p --bootstrap-server \
+         $KAFKA_BOOTSTRAP_SERVERS --command-config p",
+    );
+    place
+}
+
+#[test]
+fn a_profile_accepts_the_same_declaration_again() {
+    let place = with_profile();
+    place.topic("t", 1, &[r#"{"n": 1}"#]);
+    let run = |target: &str, column: &str| {
+        place.run(&format!(
+            r#"ottla sql {target} --output json "CREATE STREAM s ({column}) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON'); SELECT n FROM s""#
+        ))
+    };
+    assert!(
+        run("--profile p", "n INT")
+            .err
+            .contains("S stays on the server")
+    );
+    assert_eq!(run("--profile p", "N  int").out, "{\"N\":1}\n");
+    assert!(
+        run("--profile p", "n BIGINT")
+            .err
+            .contains("already exists")
+    );
+    assert!(run("$SERVER", "n INT").err.contains("already exists"));
+}
+
+#[test]
+fn lookups_and_protobuf_tables_take_their_rows_from_the_server() {
+    let place = with_profile();
+    place.topic("t", 1, &[r#"a'|{"n": 2.6}"#, r#"b|{"n": 1, "s": "x"}"#]);
+    place.ok(
+        r#"ottla sql $SERVER "SET 'auto.offset.reset'='earliest';
+        CREATE SOURCE TABLE u (k STRING PRIMARY KEY, n DOUBLE, s STRING) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
+        CREATE STREAM e (k STRING KEY, s STRING) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON');
+        CREATE TABLE p WITH (VALUE_FORMAT='PROTOBUF') AS SELECT k, LATEST_BY_OFFSET(s) s FROM e GROUP BY k""#,
+    );
+    let ask = |query: &str| place.run(&format!(r#"ottla sql --profile p --output json "{query}""#));
+    for table in ["u", "p"] {
+        eventually("both rows in the state", || {
+            let rows = place.run(&format!(
+                "ottla sql $SERVER --output json 'SELECT k FROM {table}'"
+            ));
+            (rows.out.lines().count() == 2).then_some(())
+        });
+    }
+
+    // Only the server still has the rows.
+    place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 2}]}' >d; kafka-delete-records --offset-json-file d"#);
+    for (query, rows) in [
+        (
+            "SELECT CAST(n AS INT) n FROM u WHERE k = 'a'''",
+            "{\"N\":3}\n",
+        ),
+        (
+            "SELECT x.k FROM u x WHERE x.k IN ('a''', 'b') AND n < 2 ORDER BY 1",
+            "{\"K\":\"b\"}\n",
+        ),
+        (
+            "SELECT COUNT(*) a, COUNT(s) b FROM p",
+            "{\"A\":2,\"B\":1}\n",
+        ),
+    ] {
+        let ran = ask(query);
+        assert_eq!((&*ran.out, &*ran.err), (rows, ""), "{query}");
+    }
+    assert!(
+        ask("SELECT k FROM u WHERE k = 'b' OR n > 2")
+            .err
+            .contains("may have more rows")
+    );
+    assert!(
+        ask("SELECT ROWOFFSET FROM p")
+            .err
+            .contains("0 or '' for NULL")
+    );
 }
 
 #[test]

@@ -123,7 +123,9 @@ impl Backend {
             }
             (Route::DeclaredTopics, Some(direct)) => {
                 catalog
-                    .retention_warnings(&direct.topics, statement)
+                    .pull_tables(&mut direct.topics, statement, |query| {
+                        server.pull(query, properties)
+                    })
                     .await
                     .iter()
                     .try_for_each(|warning| screen.warn(warning))?;

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
@@ -20,8 +20,9 @@ use ottla_security::internal::http_client::{
 };
 use ottla_security::tls::ClientTls;
 use ottla_sql::{Properties, session_property};
-use ottla_sql_language::{NoTypes, SqlError, parse_schema};
-use ottla_sql_topics::ServerCatalog;
+use ottla_sql_language::ast::Statement;
+use ottla_sql_language::{NoTypes, SqlError, parse_schema, parse_statement};
+use ottla_sql_topics::{AnyType, ServerCatalog};
 use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
@@ -252,6 +253,15 @@ impl RemoteBackend {
         ))
     }
 
+    /// Returns the response to a pull query, as [`ServerCatalog::pull_tables`] needs it.
+    pub(crate) async fn pull(&self, query: String, properties: &Properties) -> Option<Vec<u8>> {
+        let body = json!({"sql": query, "properties": properties});
+        let mut request = self.request("/query-stream", Some(body)).ok()?;
+        let delimited = HeaderValue::from_static("application/vnd.ksqlapi.delimited.v1");
+        request.headers_mut().insert(ACCEPT, delimited);
+        Some(self.servers.send(request).await.ok()?.body().to_vec())
+    }
+
     /// Returns whether a push query would start at the beginning, by `SET` or the server's config.
     pub(crate) async fn reads_from_earliest(&self, properties: &Properties) -> bool {
         let is_reset = |name: &str| session_property(name) == Some("auto.offset.reset");
@@ -320,6 +330,27 @@ impl RemoteBackend {
         if is_print || begins_with(statement, &["SELECT"]) {
             return self.query(screen, statement, properties, is_print).await;
         }
+
+        // Without a server a declaration lasts for the session, so scripts repeat it at each run.
+        let declared = match parse_statement(statement, &AnyType) {
+            Ok(Statement::CreateSource(create))
+                if self.found_with.is_some() && !create.if_not_exists && !create.or_replace =>
+            {
+                Some(create.name.name)
+            }
+            _ => None,
+        };
+        if let Some(name) = &declared
+            && self
+                .catalog()
+                .await
+                .is_ok_and(|catalog| catalog.has_declaration(statement))
+        {
+            return Ok(screen.notice(&format!(
+                "the server already has this declaration of {name}"
+            ))?);
+        }
+
         if self.is_of_profile
             && !["SHOW", "LIST", "DESCRIBE", "EXPLAIN", "ASSERT", "WITH"]
                 .into_iter()
@@ -344,6 +375,12 @@ impl RemoteBackend {
             .filter(|number| *number >= 0);
         if !items(&answer).is_empty() {
             entities::print(screen, items(&answer))?;
+        }
+        if let Some(name) = declared {
+            screen.notice(&format!(
+                "{name} stays on the server {} until you drop it",
+                self.servers.url()
+            ))?;
         }
         Ok(())
     }

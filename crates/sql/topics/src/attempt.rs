@@ -86,6 +86,8 @@ pub(crate) struct Attempt<'a, 't> {
     interest: UsedFields,
     tasks: Vec<Task>,
     scanning: Option<ActiveScan<'a>>,
+    /// In place of `scanning`: the remaining rows from a server, and the columns to read.
+    server_scan: Option<(std::slice::Iter<'a, Row>, Vec<usize>)>,
     /// Whether to verify the inferred schemas before showing rows. Done at most once.
     checks_ahead: &'t mut bool,
     pub(crate) output: Output<'a>,
@@ -115,6 +117,7 @@ impl<'a, 't> Attempt<'a, 't> {
             },
             tasks: Vec::new(),
             scanning: None,
+            server_scan: None,
             tail: None,
             checks_ahead,
             output: Output::new(run, planned.schema.clone(), None),
@@ -308,6 +311,13 @@ impl Host for Attempt<'_, '_> {
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()> {
         let task = self.task_of(scan)?;
         let layout = &self.watches[scan.table].layout;
+        let server_rows = self.run.server_rows.get(&layout.source.name);
+        self.server_scan = server_rows.map(|rows| (rows.iter(), scan.columns.clone()));
+        if self.server_scan.is_some() {
+            self.scanning = None;
+            return Ok(());
+        }
+
         let decoder = Decoder::new(layout, &scan.columns, &self.interest, self.run)?;
         self.scanning = Some(ActiveScan {
             task,
@@ -334,6 +344,16 @@ impl Host for Attempt<'_, '_> {
     }
 
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>> {
+        if let Some((rows, columns)) = &mut self.server_scan {
+            return Ok(rows.next().map(|own| {
+                *row = Row::from_iter(
+                    columns
+                        .iter()
+                        .map(|place| own.get(*place).cloned().unwrap_or_default()),
+                );
+                Entry::Row
+            }));
+        }
         while let Some(scanning) = &mut self.scanning {
             scanning.has_record = scanning.reading.advance();
             if !scanning.has_record {

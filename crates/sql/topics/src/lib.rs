@@ -31,6 +31,7 @@ mod output;
 mod reading;
 mod run;
 mod server_catalog;
+mod server_rows;
 mod spelling;
 mod stand_in;
 mod statement;

@@ -1,9 +1,11 @@
 //! The context of a running query: the cluster, the registry, its thread and its settings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_sql::{AdHocSettings, Engine, Properties};
 use ottla_sql_formats::SchemaRegistry;
+use ottla_sql_language::{Name, Row};
 use ottla_wire::internal::SharedSort;
 use tokio::sync::Mutex;
 
@@ -28,6 +30,9 @@ impl SessionClients {
     }
 }
 
+/// The rows that replace the topics of these tables: the declared columns, and then ROWTIME.
+pub(crate) type ServerRows = BTreeMap<Name, Arc<[Row]>>;
+
 #[derive(Clone, Default)]
 pub struct Request {
     /// A query or its EXPLAIN. In ksqlDB's dialect, error spans refer to the text with quoted
@@ -46,6 +51,7 @@ pub(crate) struct QueryContext<'a> {
     pub(crate) shared: &'a SessionClients,
     pub(crate) worker: &'a Worker,
     pub(crate) engine: &'a Engine,
+    pub(crate) server_rows: &'a ServerRows,
     pub(crate) properties: &'a Properties,
     pub(crate) request: &'a Request,
     pub(crate) settings: AdHocSettings,

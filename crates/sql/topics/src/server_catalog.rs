@@ -4,10 +4,13 @@
 //! docs/sql/shell.md states the rule.
 
 use ottla_java::json::Json;
+use ottla_sql_formats::Format;
 use ottla_sql_functions::function;
+use ottla_sql_language::lexer::{Token, TokenKind, tokens};
 use ottla_sql_language::{Name, NoTypes};
 
 use crate::function_help::standard_function_help;
+use crate::server_rows::{parse_rows, pull_query};
 use crate::stand_in::{self, items, text};
 use crate::statement::{called_names, parse_standard, sources_in, uses_standard_engine};
 use crate::topics::Topics;
@@ -101,25 +104,69 @@ impl ServerCatalog {
         }
     }
 
-    /// Warns of source tables for which the server may keep rows that their topics have lost.
-    pub async fn retention_warnings(&self, topics: &Topics, statement: &str) -> Vec<String> {
+    /// Prepares a query on [`Route::DeclaredTopics`] by taking the rows of materialized tables from
+    /// the server. `pull` returns the delimited response of `/query-stream` to a query.
+    ///
+    /// The topic is read if the server cannot answer. Returns warnings where that may differ.
+    pub async fn pull_tables<F: Future<Output = Option<Vec<u8>>>>(
+        &self,
+        topics: &mut Topics,
+        statement: &str,
+        pull: impl Fn(String) -> F,
+    ) -> Vec<String> {
         let mut warnings = Vec::new();
-        let names = sources_in(statement).unwrap_or_default();
-        for name in names {
-            let Some(table) = self.description(&name) else {
+        for name in sources_in(statement).unwrap_or_default() {
+            let (Some(table), Some(source)) = (
+                self.description(&name),
+                topics.engine().source(&name).cloned(),
+            ) else {
                 continue;
             };
-            let topic = text(&table["topic"]);
-            if text(&table["statement"]).starts_with("CREATE SOURCE TABLE")
-                && topics.has_deleted_records(&topic).await
+            let is_source = text(&table["statement"]).starts_with("CREATE SOURCE TABLE");
+            let is_derived = !is_source && !items(&table["writeQueries"]).is_empty();
+            if table["type"].as_str() != Some("TABLE") || !is_source && !is_derived {
+                continue;
+            }
+
+            let needs_state = is_derived && source.value_format.format == Format::Protobuf;
+            if let Some(query) = pull_query(&source, statement, needs_state)
+                && let Some(response) = pull(query).await
+                && let Some(rows) = parse_rows(&source, &response)
             {
+                topics.server_rows.insert(name, rows.into());
+            } else if needs_state {
                 warnings.push(format!(
-                    "the oldest records of {topic} were deleted, so {name} may have more rows on \
-                     the server; query it with ottla sql URL"
+                    "{name} is read from its topic, where Protobuf has 0 or '' for NULL; query it \
+                     with ottla sql URL"
+                ));
+            } else if is_source && topics.has_deleted_records(&source.topic).await {
+                warnings.push(format!(
+                    "the oldest records of {} were deleted, so {name} may have more rows on the \
+                     server; query it with ottla sql URL",
+                    source.topic
                 ));
             }
         }
         warnings
+    }
+
+    /// Returns whether one of the server's sources was created by this statement, apart from
+    /// spacing, comments and the case of words.
+    pub fn has_declaration(&self, statement: &str) -> bool {
+        let words = |statement: &str| {
+            let spelling = |token: Token<'_>| match token.kind {
+                TokenKind::Word => token.text.to_uppercase(),
+                _ => token.text.to_owned(),
+            };
+            Vec::from_iter(
+                tokens(statement)
+                    .filter(|token| !token.is_trivia())
+                    .map(spelling),
+            )
+        };
+        self.descriptions
+            .iter()
+            .any(|source| words(&text(&source["statement"])) == words(statement))
     }
 
     fn description(&self, name: &str) -> Option<&Json<'static>> {

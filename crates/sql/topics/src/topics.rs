@@ -17,7 +17,7 @@ use crate::follow::follow;
 use crate::inferred::InferredTopic;
 use crate::links::without_links;
 use crate::naming::{self, resolve_tables};
-use crate::run::{QueryContext, Request, SessionClients};
+use crate::run::{QueryContext, Request, ServerRows, SessionClients};
 use crate::statement::{split_explain, uses_standard_engine, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
 
@@ -48,6 +48,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
 pub struct Topics {
     shared: Arc<SessionClients>,
     engine: Engine,
+    pub(crate) server_rows: ServerRows,
 }
 
 pub struct Description {
@@ -90,6 +91,7 @@ impl Topics {
                 query_lock: Arc::default(),
             }),
             engine,
+            server_rows: ServerRows::new(),
         })
     }
 
@@ -217,6 +219,7 @@ impl Topics {
         sink: &mut impl Sink,
     ) -> anyhow::Result<T> {
         let (shared, engine) = (Arc::clone(&self.shared), self.engine.clone());
+        let server_rows = self.server_rows.clone();
         let settings = engine.ad_hoc_settings(&request.properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
@@ -225,6 +228,7 @@ impl Topics {
                 shared: &shared,
                 worker,
                 engine: &engine,
+                server_rows: &server_rows,
                 properties,
                 request: &request,
                 settings,

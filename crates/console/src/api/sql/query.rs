@@ -79,7 +79,7 @@ async fn route_query(
                 .await;
             if let (Route::DeclaredTopics, Ok(reader)) = (&route, &mut reader) {
                 catalog
-                    .retention_warnings(reader.topics_mut(), text)
+                    .pull_tables(reader.topics_mut(), text, |query| server::pull(call, query))
                     .await
                     .iter()
                     .for_each(|warning| answer.warn(warning));

@@ -16,6 +16,8 @@ use crate::problem::{Cause, Result};
 use crate::records::secrets::redact;
 use crate::rest::{LineStream, RestClient};
 
+const MAX_PULLED_BYTES: usize = 16 << 20;
+
 pub(super) fn properties(call: &ApiCall) -> Result<Value> {
     Ok(if call.flag("fromStart")? {
         json!({"auto.offset.reset": "earliest"})
@@ -87,6 +89,20 @@ pub(super) async fn start_query(
         &request,
     )
     .await
+}
+
+/// Returns the response to a pull query, as [`ServerCatalog::pull_tables`] needs it.
+pub(super) async fn pull(call: &ApiCall, query: String) -> Option<Vec<u8>> {
+    let rest = call.clients().sql().await.ok()?;
+    let mut lines = start_query(call, rest, &query).await.ok()?;
+    let mut response = Vec::new();
+    while response.len() <= MAX_PULLED_BYTES {
+        match lines.next().await.ok()? {
+            Some(more) => response.extend(more),
+            None => return Some(response),
+        }
+    }
+    None
 }
 
 /// Parses a result row, preserving the exact digits of numbers.
