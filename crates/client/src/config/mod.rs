@@ -481,8 +481,12 @@ impl ClientConfig {
     }
 
     /// Replaces the credentials with loaded ones, such as a node's.
+    #[doc(hidden)]
     pub fn with_credentials(mut self, credentials: Credentials) -> ClientConfig {
         self.credentials = credentials;
+        self
+    }
+
     /// Returns one-line warnings. All unknown keys share one. A client logs them when it connects,
     /// once for each process.
     pub fn warnings(&self) -> &[String] {
