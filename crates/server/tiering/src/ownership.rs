@@ -13,7 +13,8 @@ use bytes::Bytes;
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::ends::{RestoredEnd, RestoredEnds};
+use ottla_tiered_storage::backup::ends::RestoredEnd;
+use ottla_tiered_storage::backup::plan::RestorePlan;
 use ottla_tiered_storage::backup::plan::{check_encryption_keys, is_restored};
 use ottla_tiered_storage::marker::{
     self, DeletedTopic, MarkerState, OwnerLog, OwnerMarker, OwnerRecord, OwnerStatus,
@@ -175,7 +176,7 @@ impl Tiering {
         }
 
         let store = Store::new(self.storage().clone());
-        let load = RestoredEnds::load(&store, &self.ownership.cluster_id);
+        let load = RestorePlan::load_ends(&store, &self.ownership.cluster_id);
         let ends = self.restored_ends.get_or_try_init(|| load).await;
         Ok(ends.map_err(text)?.of(key))
     }

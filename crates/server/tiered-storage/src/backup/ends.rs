@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
 
-use super::plan::RestorePlan;
-use super::store::{Result, Store};
 use crate::SegmentMetadata;
 
 /// The leader epoch and offset with which a restored partition continued. The default is for a
@@ -40,23 +38,12 @@ impl RestoredEnd {
 pub struct RestoredEnds(BTreeMap<(Uuid, i32), RestoredEnd>);
 
 impl RestoredEnds {
-    /// Reads the cluster's plan, if any. Fails only if the bucket is unavailable: a plan is never
-    /// rewritten, so a damaged one or its retired key would otherwise block every later restore.
-    pub async fn load(store: &Store, cluster_id: &str) -> Result<RestoredEnds> {
-        let plan = match RestorePlan::load(store, cluster_id).await {
-            Err(error) if error.is_unavailable() => return Err(error),
-            loaded => loaded.ok().flatten().unwrap_or_default(),
+    pub(super) fn insert(&mut self, key: (Uuid, i32), leader_epoch: i32, end_offset: i64) {
+        let end = RestoredEnd {
+            leader_epoch,
+            end_offset,
         };
-
-        let mut ends = BTreeMap::new();
-        for it in plan.partitions {
-            let end = RestoredEnd {
-                leader_epoch: it.leader_epoch,
-                end_offset: it.end_offset,
-            };
-            ends.insert((it.topic_id, it.partition), end);
-        }
-        Ok(RestoredEnds(ends))
+        self.0.insert(key, end);
     }
 
     pub fn of(&self, key: (Uuid, i32)) -> RestoredEnd {

@@ -86,12 +86,9 @@ pub(super) async fn plan_partitions(
     store: &Store,
     backup: &Backup,
     wanted: Vec<PartitionSpec>,
+    ends: &RestoredEnds,
 ) -> Result<Vec<RestoredPartition>> {
     let batches = &LogStartBatches::read(&store.storage).await?;
-    let ends = match wanted.iter().any(|it| it.is_tiered) {
-        true => RestoredEnds::load(store, &backup.cluster_id).await?,
-        false => RestoredEnds::default(),
-    };
     let mut parts = Vec::new();
     for wanted in &wanted {
         let end = ends.of((wanted.topic_id, wanted.name.partition));

@@ -27,6 +27,7 @@ use super::cluster::{
     self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of,
     config_record, is_tiering_metadata_topic, target_replicas, topic_configs,
 };
+use super::ends::RestoredEnds;
 use super::format::stored;
 use super::groups;
 use super::logs::{BackupIndex, TailsByIndex};
@@ -150,7 +151,36 @@ pub(super) fn partitions_in(
     wanted
 }
 
+/// Plans the restore of these partitions, without what an earlier restore has left out.
+pub(super) async fn plan_partitions(
+    store: &Store,
+    backup: &Backup,
+    wanted: Vec<PartitionSpec>,
+) -> Result<Vec<RestoredPartition>> {
+    let ends = match wanted.iter().any(|it| it.is_tiered) {
+        true => RestorePlan::load_ends(store, &backup.cluster_id).await?,
+        false => RestoredEnds::default(),
+    };
+    partition::plan_partitions(store, backup, wanted, &ends).await
+}
+
 impl RestorePlan {
+    /// Reads the ends in the cluster's plan, if any. Fails only if the bucket is unavailable: a
+    /// plan is never rewritten, so a damaged one or its retired key would otherwise block every
+    /// later restore.
+    pub async fn load_ends(store: &Store, cluster_id: &str) -> Result<RestoredEnds> {
+        let plan = match RestorePlan::load(store, cluster_id).await {
+            Err(error) if error.is_unavailable() => return Err(error),
+            loaded => loaded.ok().flatten().unwrap_or_default(),
+        };
+
+        let mut ends = RestoredEnds::default();
+        for it in plan.partitions {
+            ends.insert((it.topic_id, it.partition), it.leader_epoch, it.end_offset);
+        }
+        Ok(ends)
+    }
+
     /// Loads the plan of an already started restore, if any.
     pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<RestorePlan>> {
         store
@@ -194,13 +224,13 @@ impl RestorePlan {
         let of_users = partitions_in(&image, backup.is_final, |topic| {
             !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic)
         });
-        let mut partitions = partition::plan_partitions(store, &backup, of_users).await?;
+        let mut partitions = plan_partitions(store, &backup, of_users).await?;
         let connectors =
             sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
         let of_coordinators = partitions_in(&image, backup.is_final, |topic| {
             !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic)
         });
-        let mut internal = partition::plan_partitions(store, &backup, of_coordinators).await?;
+        let mut internal = plan_partitions(store, &backup, of_coordinators).await?;
         let states: Vec<_> = internal
             .extract_if(.., |partition| partition.topic == TRANSACTION_STATE)
             .collect();

@@ -59,7 +59,7 @@ pub async fn plan_deleted_partitions(
     indexes: &[i32],
 ) -> Result<Vec<RestoredPartition>> {
     topic_name::validate(&topic.name).map_err(backup_error)?;
-    partition::plan_partitions(
+    plan::plan_partitions(
         store,
         backup,
         indexes
@@ -105,7 +105,7 @@ pub async fn find_compacted(
         }
     }
     wanted.retain(|it| !it.is_tiered);
-    let mut found = partition::plan_partitions(store, &backup, wanted).await?;
+    let mut found = plan::plan_partitions(store, &backup, wanted).await?;
     found.retain(|it| it.index.is_some() || it.has_missing_objects);
     Ok(found)
 }
@@ -121,7 +121,7 @@ impl TopicPlan {
         let internal = plan::partitions_in(&backup.metadata.image()?, false, |name| {
             [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name)
         });
-        let mut states = partition::plan_partitions(store, backup, internal).await?;
+        let mut states = plan::plan_partitions(store, backup, internal).await?;
         let of_groups: Vec<_> = states
             .extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS)
             .collect();
