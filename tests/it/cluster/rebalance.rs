@@ -11,8 +11,7 @@ fn balance_findings(report: &str) -> Vec<String> {
     let report: Value = serde_json::from_str(report).expect("JSON");
     let check = report["checks"]
         .as_array()
-        .and_then(|checks| checks.last())
-        .filter(|check| check["name"] == "balance");
+        .and_then(|checks| checks.iter().find(|check| check["name"] == "balance"));
     let check = check.unwrap_or_else(|| panic!("{report}"));
     let kinds = check["findings"]
         .as_array()

@@ -5,7 +5,6 @@
 use ottla_admin_tools::counts::pluralize;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::checks::require_leader;
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Report, Status};
 
@@ -52,7 +51,7 @@ pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
 fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("quorum");
     // Even a broker-only node needs the quorum to move its partitions' leadership.
-    require_leader(&mut check, &facts.quorum);
+    check.require_leader(&facts.quorum);
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };

@@ -255,7 +255,7 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
     }
 
     let advice = "'ottla connect status' shows the error of each connector and task";
-    // A problem would stop a rolling restart that waits for health, whoever owns the connector.
+    // As a problem, one user's connector would stop a rolling restart that waits for health.
     check.list(Status::Warning, "connectorFailed", failed, "failed", advice);
     (!check.findings.is_empty()).then_some(check)
 }
@@ -286,22 +286,9 @@ fn check_share_groups(facts: &Snapshot) -> Option<Check> {
     Some(check)
 }
 
-/// Records a problem or a not-checked reason if no quorum leader responded.
-pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
-    match quorum {
-        Quorum::Led(_) => {}
-        Quorum::Leaderless(reason) => {
-            let advice = "start controllers until a majority runs; until then no partition gets a \
-                          new leader";
-            check.fail("noQuorumLeader", format!("no leader: {reason}"), advice);
-        }
-        Quorum::Unknown(gap) => check.skip(Some(gap)),
-    }
-}
-
 fn check_quorum(facts: &Snapshot) -> Check {
     let mut check = Check::new("quorum");
-    require_leader(&mut check, &facts.quorum);
+    check.require_leader(&facts.quorum);
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };

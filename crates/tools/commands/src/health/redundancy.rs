@@ -28,7 +28,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     internal.summary = match names.iter().filter(|name| is_internal(name)).count() {
         0 => "none exists yet".to_owned(),
         count if facts.brokers.len() < 2 => {
-            format!("{} on the only broker", pluralize(count, "topic"))
+            format!("{} with at least 1 replica", pluralize(count, "topic"))
         }
         count => format!("{} with a replica to spare", pluralize(count, "topic")),
     };

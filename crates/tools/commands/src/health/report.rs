@@ -7,7 +7,7 @@ use ottla_cli::exit::excerpt;
 use serde_json::{Value, json};
 
 use super::advice::complete_advice;
-use super::facts::{DataGap, Snapshot};
+use super::facts::{DataGap, Quorum, Snapshot};
 
 const MAX_ITEMS: usize = 100;
 
@@ -160,6 +160,19 @@ pub(super) struct Finding {
 }
 
 impl Check {
+    /// Records a problem or a not-checked reason if no quorum leader responded.
+    pub(super) fn require_leader(&mut self, quorum: &Quorum) {
+        match quorum {
+            Quorum::Led(_) => {}
+            Quorum::Leaderless(reason) => {
+                let advice = "start controllers until a majority runs; until then no partition \
+                              gets a new leader";
+                self.fail("noQuorumLeader", format!("no leader: {reason}"), advice);
+            }
+            Quorum::Unknown(gap) => self.skip(Some(gap)),
+        }
+    }
+
     pub(super) fn new(name: &'static str) -> Check {
         Check {
             name,
