@@ -131,7 +131,7 @@ impl Backoff {
     }
 }
 
-/// Measures how long one operation has been failing, and reports each failure to the running tool.
+/// Measures how long one operation has been failing, so that only lasting errors are logged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetryTimer(Option<(RetryKind, Instant)>);
 
@@ -215,6 +215,13 @@ impl<'a> Attempts<'a> {
 
     /// Backs off before the next attempt. Fails if no retry is allowed.
     pub async fn pause(&mut self, error: ClientError) -> Result<(), ClientError> {
+        let pause = self.next_pause(error)?;
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+
+    /// Like [`Attempts::pause`], but leaves the waiting to the caller.
+    pub(crate) fn next_pause(&mut self, error: ClientError) -> Result<Duration, ClientError> {
         if !error.recovery().is_retriable() || self.failures >= self.retries {
             return Err(error);
         }
@@ -230,8 +237,7 @@ impl<'a> Attempts<'a> {
         }
         tracing::debug!(call = self.call, %error, ?pause, "retrying");
         self.timer.failed(&error);
-        tokio::time::sleep(pause).await;
-        Ok(())
+        Ok(pause)
     }
 
     /// Returns the time that the call has left.

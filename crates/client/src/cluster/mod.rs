@@ -5,8 +5,8 @@
 //! `metadata.max.age.ms` or when a call finds that it is wrong ([`Cluster::recover`]). When none of
 //! the announced brokers can be reached, the client asks the bootstrap servers again, unless
 //! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request,
-//! `identity` checks that a connection has reached it, and `coordinators` finds the coordinators of
-//! groups and transactions.
+//! `identity` checks that a connection has reached it, `refresh` combines the metadata requests of
+//! concurrent callers, and `coordinators` finds the coordinators of groups and transactions.
 //!
 //! Invariant: only one cache refresh runs at a time, and only this file replaces the snapshot.
 //!
@@ -15,6 +15,7 @@
 mod connections;
 mod coordinators;
 mod identity;
+mod refresh;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, Me
 use tokio::time::{Instant, timeout_at};
 
 use self::identity::IdentityCheck;
+use self::refresh::Refreshes;
 use crate::boxed::{Boxed, SendBoxed};
 use crate::config::{ClientConfig, ClientKind};
 use crate::conn::{Connection, RequestError};
@@ -105,7 +107,7 @@ struct Inner {
     brokers_fetched: Mutex<Instant>,
     /// The duration of the fastest metadata request so far.
     round_trip: Mutex<Option<Duration>>,
-    refreshing: tokio::sync::Mutex<()>,
+    refreshes: Refreshes,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     /// The newest finalized feature levels that a broker has announced, and their epoch.
     features: Mutex<(i64, HashMap<String, i16>)>,
@@ -186,7 +188,7 @@ impl Cluster {
                     metadata: RwLock::default(),
                     brokers_fetched: Mutex::new(Instant::now()),
                     round_trip: Mutex::default(),
-                    refreshing: tokio::sync::Mutex::default(),
+                    refreshes: Refreshes::new(),
                     coordinators: Mutex::default(),
                     features: Mutex::new((-1, HashMap::new())),
                 }),
@@ -265,6 +267,11 @@ impl Cluster {
         *fastest = Some(fastest.map_or(elapsed, |fastest| fastest.min(elapsed)));
     }
 
+    fn is_past_deadline(&self) -> bool {
+        self.deadline
+            .is_some_and(|deadline| deadline <= Instant::now())
+    }
+
     /// Awaits `work` until the call's deadline.
     async fn with_deadline<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
         let Some(deadline) = self.deadline else {
@@ -333,14 +340,17 @@ impl Cluster {
     }
 
     /// Fetches metadata once and updates the cache. The returned response has per-topic errors.
+    /// Concurrent callers share one request, which is sent after each of their calls began.
     pub async fn refresh(
         &self,
         topics: Topics<'_>,
         auto_create: AutoCreate,
     ) -> Result<MetadataResponse, ClientError> {
-        self.fetch_metadata(topics, auto_create).await
+        self.refresh_after(Duration::ZERO, topics, auto_create)
+            .await
     }
 
+    /// Sends one request and updates the cache. The caller holds the lock of [`Refreshes`].
     #[inline(never)]
     fn fetch_metadata<'a>(
         &'a self,
@@ -348,7 +358,6 @@ impl Cluster {
         auto_create: AutoCreate,
     ) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
         Box::pin(async move {
-            let _one_at_a_time = self.with_deadline(self.inner.refreshing.lock()).await?;
             self.rebootstrap_if_overdue();
             let connection = self.any_connection().await?;
             let sent_at = Instant::now();
@@ -496,6 +505,18 @@ impl Cluster {
         names: &[String],
         auto_create: AutoCreate,
     ) -> Result<BTreeMap<String, Result<Arc<TopicMetadata>, ClientError>>, ClientError> {
+        self.wait_for_topics(names, auto_create, 0).await
+    }
+
+    /// Like [`Cluster::topics`], but also waits until each topic has `min_partitions`.
+    async fn wait_for_topics(
+        &self,
+        names: &[String],
+        auto_create: AutoCreate,
+        min_partitions: usize,
+    ) -> Result<BTreeMap<String, Result<Arc<TopicMetadata>, ClientError>>, ClientError> {
+        let is_large_enough =
+            |topic: &&Arc<TopicMetadata>| topic.partitions.len() >= min_partitions;
         let call = &self.until(Instant::now() + self.inner.call_timeout);
         let mut attempts = call.attempts("metadata");
         let mut found = BTreeMap::new();
@@ -505,21 +526,30 @@ impl Cluster {
             let fresh = |topic: &Arc<TopicMetadata>| {
                 topic.is_complete() && topic.fetched.elapsed() < self.inner.max_age
             };
-            wanted.retain(
-                |name| match metadata.topic(name).filter(|topic| fresh(topic)) {
+            wanted.retain(|name| {
+                match metadata
+                    .topic(name)
+                    .filter(is_large_enough)
+                    .filter(|topic| fresh(topic))
+                {
                     Some(topic) => {
                         found.insert(name.clone(), Ok(Arc::clone(topic)));
                         false
                     }
                     None => true,
-                },
-            );
+                }
+            });
         }
+
+        let mut pause = Duration::ZERO;
         while !wanted.is_empty() {
-            let response = match call.refresh(Topics::Named(&wanted), auto_create).await {
+            let refreshed = call
+                .refresh_after(pause, Topics::Named(&wanted), auto_create)
+                .await;
+            let response = match refreshed {
                 Ok(response) => response,
                 Err(error) => {
-                    attempts.pause(error).await?;
+                    pause = attempts.next_pause(error)?;
                     continue;
                 }
             };
@@ -530,7 +560,7 @@ impl Cluster {
                 let code = ErrorCode::from_code(topic.error_code);
                 match code {
                     ErrorCode::None => {
-                        if let Some(topic) = metadata.topic(name) {
+                        if let Some(topic) = metadata.topic(name).filter(is_large_enough) {
                             found.insert(name.clone(), Ok(Arc::clone(topic)));
                         }
                     }
@@ -547,9 +577,10 @@ impl Cluster {
             if !wanted.is_empty() {
                 // Treat a topic missing from the response as not yet created.
                 let error = error.unwrap_or_else(|| ErrorCode::UnknownTopicOrPartition.into());
-                if let Err(last) = attempts.pause(error).await {
-                    for name in wanted.drain(..) {
-                        found.insert(name, Err(last.clone()));
+                match attempts.next_pause(error) {
+                    Ok(next) => pause = next,
+                    Err(last) => {
+                        found.extend(wanted.drain(..).map(|name| (name, Err(last.clone()))))
                     }
                 }
             }
@@ -563,17 +594,21 @@ impl Cluster {
         name: &str,
         auto_create: AutoCreate,
     ) -> Result<Arc<TopicMetadata>, ClientError> {
-        self.topic_boxed(name, auto_create).await
+        self.wait_for_topic(name, auto_create, 0).await
     }
 
+    /// Like [`Cluster::topic`], but also waits until the topic has `min_partitions`.
     #[inline(never)]
-    fn topic_boxed<'a>(
+    pub(crate) fn wait_for_topic<'a>(
         &'a self,
         name: &'a str,
         auto_create: AutoCreate,
+        min_partitions: usize,
     ) -> Boxed<'a, Result<Arc<TopicMetadata>, ClientError>> {
         Box::pin(async move {
-            let mut found = self.topics(&[name.to_owned()], auto_create).await?;
+            let mut found = self
+                .wait_for_topics(&[name.to_owned()], auto_create, min_partitions)
+                .await?;
             found
                 .remove(name)
                 .unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))

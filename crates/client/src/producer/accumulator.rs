@@ -274,12 +274,6 @@ impl Accumulator {
         }
     }
 
-    pub(super) fn partition_count(&self, topic: &str) -> Option<usize> {
-        self.topics
-            .get(topic)
-            .map(|topic| topic.metadata.partitions.len())
-    }
-
     /// Returns the next partition if the round-robin partitioner is configured.
     pub(super) fn next_round_robin(&mut self, topic: &str) -> Option<i32> {
         let topic = self

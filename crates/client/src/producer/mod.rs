@@ -353,75 +353,36 @@ impl Producer {
         record: &ProducerRecord<'_>,
         deadline: Instant,
     ) -> Result<(), ClientError> {
-        let mut failures = 0;
-        loop {
-            let found =
-                timeout_at(deadline, self.cluster.topic(record.topic, self.auto_create)).await;
-            let partition_count = match found {
-                Ok(Ok(topic)) => {
-                    let count = topic.partitions.len();
-                    {
-                        let metadata = self.cluster.metadata();
-                        let mut accumulator = self.shared.accumulator();
-                        accumulator.set_topic_metadata(&topic);
-                        accumulator.update_racks(&metadata);
-                    }
+        let name = record.topic;
+        let needed = usize::try_from(record.partition.unwrap_or(0)).map_or(usize::MAX, |at| at + 1);
+        let waiting = self.cluster.wait_for_topic(name, self.auto_create, needed);
+        let found = timeout_at(deadline, waiting).await;
+        let metadata = self.cluster.metadata();
 
-                    let has_partition = record.partition.is_none_or(|partition| {
-                        usize::try_from(partition).is_ok_and(|partition| partition < count)
-                    });
-                    if has_partition && count > 0 {
-                        return Ok(());
-                    }
-                    Some(count)
-                }
-                Ok(Err(ClientError::TimedOut { last, .. })) => {
-                    return Err(self.missing_metadata_error(record, None, last.as_deref()));
-                }
-                Ok(Err(error)) => return Err(error),
-                Err(_) => {
-                    return Err(self.missing_metadata_error(
-                        record,
-                        self.shared.accumulator().partition_count(record.topic),
-                        None,
-                    ));
-                }
-            };
-
-            // Partitions may have been added since the metadata was fetched.
-            self.cluster.expire_topic(record.topic);
-
-            let pause = self.cluster.backoff().pause(failures);
-            failures += 1;
-            if Instant::now() + pause >= deadline {
-                return Err(self.missing_metadata_error(record, partition_count, None));
+        let cause = match found {
+            Ok(Ok(topic)) => {
+                let mut accumulator = self.shared.accumulator();
+                accumulator.set_topic_metadata(&topic);
+                accumulator.update_racks(&metadata);
+                return Ok(());
             }
-            tokio::time::sleep(pause).await;
-        }
-    }
-
-    fn missing_metadata_error(
-        &self,
-        record: &ProducerRecord<'_>,
-        partitions: Option<usize>,
-        cause: Option<&ClientError>,
-    ) -> ClientError {
-        let topic = record.topic;
-        let limit = self.max_block.as_millis();
-        let mut message = match (record.partition, partitions) {
-            (Some(partition), Some(count)) => {
-                format!(
-                    "Partition {partition} of topic {topic} with partition count {count} is not \
-                     present in metadata after {limit} ms."
-                )
-            }
-            _ => format!("Topic {topic} not present in metadata after {limit} ms."),
+            Ok(Err(ClientError::TimedOut {
+                last: Some(last), ..
+            })) => format!(" ({last})"),
+            Ok(Err(ClientError::TimedOut { .. })) | Err(_) => String::new(),
+            Ok(Err(error)) => return Err(error),
         };
 
-        if let Some(cause) = cause {
-            message.push_str(&format!(" ({cause})"));
-        }
-        ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into()
+        let limit = self.max_block.as_millis();
+        let count = metadata.topic(name).map(|topic| topic.partitions.len());
+        let message = match (record.partition, count) {
+            (Some(partition), Some(count)) if count < needed => format!(
+                "Partition {partition} of topic {name} with partition count {count} is not \
+                 present in metadata after {limit} ms."
+            ),
+            _ => format!("Topic {name} not present in metadata after {limit} ms.{cause}"),
+        };
+        Err(ApiError::new(ErrorCode::RequestTimedOut, Some(message)).into())
     }
 
     /// Runs `call` on the transaction state under the accumulator's lock, then wakes the sender,

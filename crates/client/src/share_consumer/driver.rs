@@ -63,11 +63,9 @@ struct Driver {
     /// The broker last fetched from. In `record_limit` mode, brokers are fetched one at a time.
     last_fetched: i32,
     metadata_in_flight: bool,
-    metadata_failures: u32,
     leader_timer: RetryTimer,
     /// By broker.
     fetch_timers: BTreeMap<i32, RetryTimer>,
-    next_metadata: Instant,
 }
 
 /// Runs until the consumer closes, then sends the last acknowledgements and ends the sessions.
@@ -80,10 +78,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         failures: HashMap::new(),
         last_fetched: -1,
         metadata_in_flight: false,
-        metadata_failures: 0,
         leader_timer: RetryTimer::default(),
         fetch_timers: BTreeMap::new(),
-        next_metadata: Instant::now(),
     };
     loop {
         let next = driver.start_jobs();
@@ -264,7 +260,7 @@ impl Driver {
         } else {
             now
         };
-        let due = due.max(self.next_metadata);
+        let due = due.max(self.shared.cluster.next_refresh());
         if subscription.is_empty() || self.metadata_in_flight {
             return now + max_age;
         }
@@ -349,17 +345,7 @@ impl Driver {
                 }
             }
         }
-        self.next_metadata = Instant::now()
-            + self
-                .shared
-                .cluster
-                .backoff()
-                .pause(if failed { self.metadata_failures } else { 0 });
-        self.metadata_failures = if failed {
-            self.metadata_failures.saturating_add(1)
-        } else {
-            0
-        };
+        self.shared.cluster.back_off_refresh(failed);
     }
 
     fn back_off(&mut self, node: i32) {

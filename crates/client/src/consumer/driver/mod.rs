@@ -152,8 +152,6 @@ struct Driver {
     /// The sessions of brokers to which no fetch is in flight.
     sessions: HashMap<i32, FetchSession>,
     metadata_in_flight: bool,
-    metadata_retry_at: Option<Instant>,
-    metadata_failures: u32,
     metadata_is_outdated: bool,
     /// When the client last requested the topics of a subscription, and which topics these were.
     subscribed_at: Option<Instant>,
@@ -169,8 +167,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
         fetched_at: HashMap::new(),
         sessions: HashMap::new(),
         metadata_in_flight: false,
-        metadata_retry_at: None,
-        metadata_failures: 0,
         metadata_is_outdated: false,
         subscribed_at: None,
         subscribed: None,
@@ -428,10 +424,9 @@ impl Driver {
         if self.metadata_in_flight || (wanted.is_empty() && !all) {
             return later;
         }
-        if let Some(at) = self.metadata_retry_at
-            && at > now
-        {
-            return at;
+        let allowed_at = self.shared.cluster.next_refresh();
+        if allowed_at > now {
+            return allowed_at;
         }
 
         self.metadata_in_flight = true;
@@ -496,14 +491,7 @@ impl Driver {
             }
         }
 
-        // Back off after a success too: an immediate retry would find the same topics missing.
-        let pause = self.backoff_pause(if failed { self.metadata_failures } else { 0 });
-        self.metadata_failures = if failed {
-            self.metadata_failures.saturating_add(1)
-        } else {
-            0
-        };
-        self.metadata_retry_at = Some(Instant::now() + pause);
+        self.shared.cluster.back_off_refresh(failed);
         self.shared.group_wake.notify_one();
     }
 

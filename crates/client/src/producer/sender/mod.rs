@@ -105,11 +105,10 @@ pub(super) struct Sender {
     producer_id: ProducerIdState,
     /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
     needs_epoch_bump: BTreeSet<TopicPartition>,
-    /// Whether to fetch metadata at `refresh_after`, without waiting for `metadata.max.age.ms`.
+    /// Whether to fetch metadata after the backoff, without waiting for `metadata.max.age.ms`.
     refresh_wanted: bool,
     refreshing: bool,
-    refresh_failures: u32,
-    refresh_after: Instant,
+    refresh_has_failed: bool,
     refreshed: Instant,
     leader_timer: RetryTimer,
     producer_id_timer: RetryTimer,
@@ -145,8 +144,7 @@ impl Sender {
             needs_epoch_bump: BTreeSet::new(),
             refresh_wanted: false,
             refreshing: false,
-            refresh_failures: 0,
-            refresh_after: Instant::now(),
+            refresh_has_failed: false,
             refreshed: Instant::now(),
             leader_timer: RetryTimer::default(),
             producer_id_timer: RetryTimer::default(),
@@ -238,7 +236,7 @@ impl Sender {
         let leaderless_topic = ready
             .unknown_leaders
             .first()
-            .filter(|_| self.refresh_failures == 0);
+            .filter(|_| !self.refresh_has_failed);
         self.leader_timer.set_leaderless(leaderless_topic);
         if !ready.unknown_leaders.is_empty() {
             self.refresh_wanted = true;
@@ -514,18 +512,13 @@ impl Sender {
     fn on_refreshed(&mut self, outcome: Result<(), ClientError>) {
         self.refreshing = false;
         self.refreshed = Instant::now();
+        self.refresh_has_failed = outcome.is_err();
+        self.cluster.back_off_refresh(self.refresh_has_failed);
 
-        match outcome {
-            Ok(()) => self.refresh_failures = 0,
-            Err(error) => {
-                self.refresh_wanted = true;
-                self.refresh_failures += 1;
-                self.on_cluster_unreachable(error);
-            }
+        if let Err(error) = outcome {
+            self.refresh_wanted = true;
+            self.on_cluster_unreachable(error);
         }
-
-        // Back off after a success too, to avoid a busy loop during leader elections.
-        self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
     }
 
     /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
@@ -652,7 +645,7 @@ impl Sender {
         }
 
         let due = if self.refresh_wanted {
-            self.refresh_after
+            self.cluster.next_refresh()
         } else {
             self.refreshed + self.sending.metadata_max_age
         };
