@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -29,8 +30,8 @@ use super::conn::{
     ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials,
 };
 use super::dns::resolve;
-use super::lost_brokers::LostBrokerTracker;
 use super::metadata::Broker;
+use super::outage_log::OutageLog;
 use super::retry::Backoff;
 use crate::boxed::Boxed;
 
@@ -157,11 +158,13 @@ pub(super) struct Pool {
     /// `None` disables the idle timeout.
     max_idle: Option<Duration>,
     slots: Arc<Slots>,
-    losses: Arc<LostBrokerTracker>,
+    pub(super) outages: Arc<OutageLog>,
+    /// Notified when a connection ends unexpectedly.
+    pub(super) broken: Arc<Notify>,
 }
 
 impl Pool {
-    pub(super) fn new(config: &ClientConfig, client_id: &str) -> Pool {
+    pub(super) fn new(config: &ClientConfig, client_id: &str, outages: Arc<OutageLog>) -> Pool {
         let options = ConnectionOptions::new(config, client_id);
         Pool {
             reconnects: Backoff::for_reconnects(config),
@@ -173,7 +176,8 @@ impl Pool {
                 .ok()
                 .map(Duration::from_millis),
             slots: Arc::default(),
-            losses: Arc::default(),
+            outages,
+            broken: Arc::default(),
             options,
             credentials: config.credentials().clone(),
         }
@@ -185,10 +189,6 @@ impl Pool {
 
     pub(super) fn credentials(&self) -> &Credentials {
         &self.credentials
-    }
-
-    pub(super) fn losses(&self) -> Arc<LostBrokerTracker> {
-        Arc::clone(&self.losses)
     }
 
     /// Returns the connection to a broker at `host:port` if it is open.
@@ -285,7 +285,8 @@ impl Pool {
                         .or_default()
                         .timed_out_at = Some(Instant::now());
                 }
-                self.losses.lost(&format_address(&server), &failures);
+                self.outages
+                    .broker_lost(&format_address(&server), &failures.failures);
                 Err(failures)
             }
         }
@@ -302,15 +303,15 @@ impl Pool {
     }
 
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
-        self.losses.found(&format_address(server));
+        self.outages.broker_reached(&format_address(server));
         let ended = connection.watch_close(self.max_idle);
-        let (losses, slots) = (Arc::clone(&self.losses), Arc::downgrade(&self.slots));
+        let (broken, slots) = (Arc::clone(&self.broken), Arc::downgrade(&self.slots));
         tokio::spawn(async move {
             if ended.await {
                 if let Some(slots) = slots.upgrade() {
                     slots.contact(place.0).close_if_suspect(Use::General);
                 }
-                losses.broken.notify_one();
+                broken.notify_one();
             }
         });
         let timed_out_at = self.slots.contact(place.0).timed_out_at;
@@ -365,7 +366,7 @@ impl Pool {
 impl Drop for Pool {
     fn drop(&mut self) {
         // Wake the reconnect task so that it exits.
-        self.losses.broken.notify_one();
+        self.broken.notify_one();
     }
 }
 

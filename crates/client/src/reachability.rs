@@ -25,10 +25,10 @@ pub struct UnreachableListeners {
 }
 
 /// The outcomes of one client's attempts to connect. All addresses are `host:port`.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Reachability(Mutex<State>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     bootstrap: Option<String>,
     reached: BTreeSet<String>,
@@ -38,7 +38,7 @@ struct State {
 }
 
 /// The brokers in the metadata at the time of a failure.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Brokers {
     /// The advertised addresses without a mapping.
     pub(crate) unmapped: BTreeSet<String>,

@@ -17,8 +17,9 @@ use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
-use crate::lost_brokers::{self, LostBrokers};
+use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
+use crate::outage_log;
 use crate::pool::{self, BrokerRank, Pool, Use, first_success};
 use crate::reachability::{Brokers, Reachability};
 
@@ -99,6 +100,15 @@ impl Cluster {
                     if error.failures.iter().any(proves_outage) {
                         self.reachability().bootstrap_failed();
                     }
+                    // If there are known brokers, their failures have reported the outage.
+                    if failures.is_empty() {
+                        for failure in &error.failures {
+                            self.inner.pool.outages.log_connect_failure(
+                                &failure.server,
+                                std::slice::from_ref(failure),
+                            );
+                        }
+                    }
                     failures.retain(|failure| {
                         error
                             .failures
@@ -157,7 +167,7 @@ impl Cluster {
     }
 
     pub(crate) fn reachability(&self) -> Arc<Reachability> {
-        Arc::clone(&self.inner.pool.losses().reachability)
+        Arc::clone(&self.inner.pool.outages.reachability)
     }
 
     pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
@@ -185,7 +195,7 @@ impl Cluster {
         };
         self.reachability().failed(
             pool::format_address(server),
-            lost_brokers::reason(failures),
+            outage_log::reason(&failures.failures),
             brokers,
         );
     }
@@ -300,7 +310,7 @@ impl Cluster {
         if !self.inner.is_reconnecting.swap(true, Ordering::Relaxed) {
             tokio::spawn(reconnect_loop(Arc::downgrade(&self.inner)));
         }
-        self.inner.pool.losses().subscribe()
+        self.inner.pool.outages.lost.subscribe()
     }
 
     /// Reconnects to the cluster and its unreachable brokers. Returns whether all succeeded.
@@ -308,11 +318,12 @@ impl Cluster {
         if self.refresh(Topics::None, AutoCreate::Never).await.is_err() {
             return false;
         }
+        let lost = self.inner.pool.outages.lost.borrow().clone();
         let mut all = true;
         for broker in self.metadata().brokers.values() {
             let server = u16::try_from(broker.port)
                 .map(|port| pool::format_address(&(broker.host.clone(), port)));
-            if server.is_ok_and(|server| self.inner.pool.losses().is_lost(&server)) {
+            if server.is_ok_and(|server| lost.contains_key(&server)) {
                 all &= self
                     .connection_to(&self.inner.pool, broker, Use::General)
                     .await
@@ -339,11 +350,11 @@ fn proves_outage(failure: &ConnectFailure) -> bool {
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
 async fn reconnect_loop(inner: Weak<Inner>) {
-    let Some(losses) = inner.upgrade().map(|inner| inner.pool.losses()) else {
+    let Some(broken) = inner.upgrade().map(|inner| Arc::clone(&inner.pool.broken)) else {
         return;
     };
     loop {
-        losses.broken.notified().await;
+        broken.notified().await;
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };

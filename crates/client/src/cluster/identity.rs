@@ -217,6 +217,10 @@ impl Cluster {
     ) -> Result<Connection, ClientError> {
         let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
         let note_answer = |index: usize| {
+            self.inner
+                .pool
+                .outages
+                .log_recovery(&format_address(&servers[index]));
             self.reachability().bootstrap_answered(format_address(
                 &credentials.address_map.actual(&servers[index]),
             ))

@@ -133,7 +133,7 @@ impl Cluster {
                     .await
                     .map_err(ClientError::Connect)?;
             }
-            let pool = Pool::new(config, client_id);
+            let pool = Pool::new(config, client_id, Arc::default());
             let map = &config.credentials().address_map;
             let mut bootstrap: Vec<_> = config
                 .bootstrap_servers()
@@ -245,8 +245,9 @@ impl Cluster {
         config: &ClientConfig,
         client_id: &str,
     ) -> Cluster {
+        let pool = Pool::new(config, client_id, Arc::clone(&self.inner.pool.outages));
         Cluster {
-            own: Some((use_, Arc::new(Pool::new(config, client_id)))),
+            own: Some((use_, Arc::new(pool))),
             ..self.clone()
         }
     }

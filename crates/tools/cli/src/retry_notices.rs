@@ -1,74 +1,53 @@
-//! Prints the cause of an error that a tool's clients keep retrying, once per cause.
+//! Prints the notices that a tool's clients log: errors that they keep retrying, and a cluster that
+//! was replaced.
 
-use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::Debug;
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
 
-pub use ottla_wire::internal::retries::RetryKind;
-use ottla_wire::internal::retries::observe_retries;
+use ottla_wire::internal::retries;
+pub use ottla_wire::internal::retries::{NOTICE_DELAY, RetryKind};
 use ottla_wire::internal::sync::Mutex;
+use tracing::field::Field;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
 
 use crate::terminal::printable;
 
-/// How long to wait before notifying the user of a retried error or a missing topic.
-pub const NOTICE_DELAY: Duration = Duration::from_secs(4);
-/// A cause is printed again if it returns after this long.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
-/// Limits the notices, because a broker's message may differ at each attempt.
-const MAX_CAUSES: usize = 5;
-/// An interrupted tool names an error that had lasted this long, and was last seen this recently.
-const MIN_INTERRUPTED_RETRY: Duration = Duration::from_millis(500);
-const MAX_INTERRUPTED_AGE: Duration = Duration::from_secs(3);
-
-#[derive(Default)]
 struct Notices {
     prefix: String,
-    ignored: Vec<RetryKind>,
-    /// When each printed cause last occurred.
-    printed: BTreeMap<String, Instant>,
-    last: Option<(String, Instant)>,
+    /// The ignored values of the events' `kind` field.
+    ignored: Vec<String>,
 }
 
 static NOTICES: Mutex<Option<Notices>> = Mutex::new(None);
 
-impl Notices {
-    /// Records a retry, and returns the line to print, if any.
-    fn record(
-        &mut self,
-        kind: RetryKind,
-        cause: &dyn Display,
-        failing_for: Duration,
-        now: Instant,
-    ) -> Option<String> {
-        if failing_for < MIN_INTERRUPTED_RETRY {
-            return None;
+/// Prints the events that it receives, between [`start`] and [`stop`].
+pub(crate) struct NoticeLayer;
+
+impl<S: Subscriber> Layer<S> for NoticeLayer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let (mut message, mut kind) = (String::new(), String::new());
+        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
+            "kind" => kind = format!("{value:?}"),
+            _ => message = format!("{value:?}"),
+        });
+
+        let line = NOTICES
+            .lock()
+            .as_ref()
+            .filter(|notices| !notices.ignored.contains(&kind))
+            .map(|notices| format!("{}{}\n", notices.prefix, printable(&message)));
+        if let Some(line) = line {
+            // Ignore write errors: stderr may be closed.
+            let _ = io::stderr().write_all(line.as_bytes());
         }
-        let cause = printable(cause.to_string().trim_end_matches('.'));
-        self.last = Some((cause.clone(), now));
-        self.printed
-            .retain(|_, seen| now.duration_since(*seen) < FORGET_AFTER);
-        let has_room = self.printed.len() < MAX_CAUSES || self.printed.contains_key(&cause);
-        let is_due = failing_for >= NOTICE_DELAY && has_room && !self.ignored.contains(&kind);
-        (is_due && self.printed.insert(cause.clone(), now).is_none())
-            .then(|| format!("{}{cause}; trying again\n", self.prefix))
     }
 }
 
 pub(crate) fn start(prefix: String) {
     *NOTICES.lock() = Some(Notices {
         prefix,
-        ..Notices::default()
-    });
-    observe_retries(|kind, cause, failing_for| {
-        let line = NOTICES
-            .lock()
-            .as_mut()
-            .and_then(|notices| notices.record(kind, cause, failing_for, Instant::now()));
-        if let Some(line) = line {
-            // Ignore write errors: stderr may be closed.
-            let _ = io::stderr().write_all(line.as_bytes());
-        }
+        ignored: Vec::new(),
     });
 }
 
@@ -79,6 +58,7 @@ pub fn stop() {
 
 /// Stops the notices for a kind of error that the tool reports itself.
 pub fn ignore(kind: RetryKind) {
+    let kind = format!("{kind:?}");
     if let Some(notices) = NOTICES
         .lock()
         .as_mut()
@@ -88,33 +68,7 @@ pub fn ignore(kind: RetryKind) {
     }
 }
 
-/// Returns the error that is being retried, if any.
+/// Returns the error that is being retried, unless the notices are off.
 pub(crate) fn current_cause() -> Option<String> {
-    let (cause, seen) = NOTICES.lock().as_mut()?.last.take()?;
-    (seen.elapsed() < MAX_INTERRUPTED_AGE).then_some(cause)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_lasting_error_is_printed_and_only_once() {
-        let (mut notices, start) = (Notices::default(), Instant::now());
-        let mut is_printed = |(second, failing_for)| {
-            notices
-                .record(
-                    RetryKind::Other,
-                    &"No.",
-                    Duration::from_secs(failing_for),
-                    start + Duration::from_secs(second),
-                )
-                .is_some()
-        };
-        assert!(!(0..100).any(|second| is_printed((second, 1))));
-        assert_eq!(
-            [(104, 4), (150, 50), (200, 100), (300, 4)].map(is_printed),
-            [true, false, false, true]
-        );
-    }
+    retries::current_cause().filter(|_| NOTICES.lock().is_some())
 }

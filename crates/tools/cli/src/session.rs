@@ -21,7 +21,10 @@ use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
 use ottla_client::{ClientError, Cluster};
 use ottla_wire::common::{escape, loggers};
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, SharedSort};
+use ottla_wire::internal::{Collect, SharedSort, retries};
+use tracing_subscriber::filter::{EnvFilter, Targets};
+use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
 
 use super::args::Options;
 use super::connect_error::{self, ConnectError};
@@ -311,38 +314,40 @@ impl Session {
         &self.consent
     }
 
-    /// Writes client logs to standard error if `KAFKA_LOG` is set, for example to `debug`.
+    /// Installs the subscriber that prints the clients' notices. It also writes their logs to
+    /// standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
-        let Some(filter) = self
+        let parse = |filter: String| {
+            EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string())
+        };
+        let chosen = self
             .variable("KAFKA_LOG")
             .filter(|filter| !filter.is_empty())
-        else {
-            return;
-        };
+            .map(|filter| loggers::checked_filter(filter).and_then(parse));
+        if let Some(Err(problem)) = &chosen {
+            self.warn(format_args!("KAFKA_LOG has no effect: {problem}"));
+        }
+        let filter = chosen
+            .and_then(Result::ok)
+            .unwrap_or_else(|| EnvFilter::new("off"));
 
-        let parse = |filter: String| {
-            tracing_subscriber::EnvFilter::try_new(loggers::with_module_paths(&filter))
-                .map_err(|it| it.to_string())
-        };
-        let filter = match loggers::checked_filter(filter).and_then(parse) {
-            Ok(filter) => filter,
-            Err(problem) => return self.warn(format_args!("KAFKA_LOG has no effect: {problem}")),
-        };
-
-        let logging = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_writer(io::stderr)
-            .with_ansi(self.terminals.stderr);
-        // A test process may call this twice; the first subscriber stays. Write errors are ignored,
-        // because reporting them on standard error would panic.
-        let _ = logging
-            .log_internal_errors(false)
+        // Write errors are ignored, because reporting them on standard error would panic.
+        let log = tracing_subscriber::fmt::layer()
             .event_format(loggers::Line)
+            .with_writer(io::stderr)
+            .with_ansi(self.terminals.stderr)
+            .log_internal_errors(false);
+        let notices = Targets::new().with_target(retries::NOTICES, tracing::Level::DEBUG);
+
+        // A test process may call this twice; the first subscriber stays.
+        let _ = tracing_subscriber::registry()
+            .with(log.with_filter(filter))
+            .with(retry_notices::NoticeLayer.with_filter(notices))
             .try_init();
     }
 
     /// Prints the errors that any client of this process keeps retrying, unless `--quiet` was
-    /// given.
+    /// given. It needs [`Session::log_to_stderr`].
     pub fn report_retries(&self) {
         if !self.quiet {
             retry_notices::start(self.background_prefix());
