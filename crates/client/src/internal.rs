@@ -45,6 +45,12 @@ pub fn prefer_broker(cluster: &Cluster, broker_id: i32) -> Cluster {
     cluster.prefer_broker(broker_id)
 }
 
+/// Returns a client whose changes fail once the current cluster has been replaced, for a tool that
+/// plans with one call and applies with another.
+pub fn pin_to_cluster(admin: &Admin) -> Admin {
+    Admin::new(admin.cluster().pinned_to(admin.cluster().incarnation()))
+}
+
 /// Adds the network's delay to a short time limit, so that the limit expires for an unresponsive
 /// broker but not for a distant one.
 pub fn with_latency_allowance(cluster: &Cluster, limit: Duration) -> Duration {

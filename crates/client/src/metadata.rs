@@ -80,6 +80,9 @@ pub struct Metadata {
     pub brokers: BTreeMap<i32, Broker>,
     pub topics: BTreeMap<String, Arc<TopicMetadata>>,
     names: HashMap<Uuid, String>,
+    /// How often the client has followed a recreated cluster. State from another incarnation, such
+    /// as a producer id or a position, must be discarded.
+    pub(crate) incarnation: u64,
 }
 
 impl Metadata {
@@ -131,6 +134,7 @@ impl Metadata {
                 self.topics.clone()
             },
             names: HashMap::new(),
+            incarnation: self.incarnation,
         };
         for broker in &response.brokers {
             let rack = broker.rack.clone();
@@ -248,6 +252,15 @@ impl Metadata {
         let mut next = self.clone();
         next.brokers.insert(broker.id, broker);
         next
+    }
+
+    /// Returns the first, empty snapshot of the cluster that has replaced this one.
+    pub(super) fn replaced_by(&self, cluster_id: &str) -> Metadata {
+        Metadata {
+            cluster_id: Some(cluster_id.to_owned()),
+            incarnation: self.incarnation + 1,
+            ..Metadata::default()
+        }
     }
 
     pub(super) fn without_brokers(&self) -> Metadata {

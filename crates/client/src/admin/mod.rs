@@ -151,11 +151,13 @@ impl Admin {
         self.cluster.close();
     }
 
-    /// Returns a client that is bound to the deadline of one call.
+    /// Returns a client that is bound to the deadline of one call. It cannot change a cluster that
+    /// replaces the current one meanwhile.
     fn call(&self) -> Admin {
         Admin {
             cluster: self
                 .cluster
+                .pinned_to(self.cluster.incarnation())
                 .until(Instant::now() + self.cluster.call_timeout()),
         }
     }

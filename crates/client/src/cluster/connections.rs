@@ -17,6 +17,7 @@ use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
+use crate::guard::ChangeGuard;
 use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
 use crate::outage_log;
@@ -25,6 +26,9 @@ use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt must run at least this long before a timeout counts as an outage.
 const MIN_WAIT_TO_PROVE_OUTAGE: Duration = Duration::from_millis(900);
+
+const PLANNED_ON_OLD_CLUSTER: &str = "this change was meant for a cluster that another one has \
+                                      replaced; repeat it if it applies to the new cluster";
 
 impl Cluster {
     /// Returns a connection to the least loaded connected broker, falling back to any known broker
@@ -125,9 +129,12 @@ impl Cluster {
 
     /// Binds a connection to this handle's deadline and change guard.
     fn bind_deadline(&self, connection: Connection) -> Connection {
-        connection
-            .until(self.deadline)
-            .guarded(self.inner.guard.clone())
+        let guard = if self.pinned.is_some_and(|it| it != self.incarnation()) {
+            Some(ChangeGuard::new(|_| Err(PLANNED_ON_OLD_CLUSTER.to_owned())))
+        } else {
+            self.inner.guard.clone()
+        };
+        connection.until(self.deadline).guarded(guard)
     }
 
     async fn connection_to(
@@ -363,6 +370,7 @@ async fn reconnect_loop(inner: Weak<Inner>) {
                 deadline: None,
                 own: None,
                 preferred_broker: None,
+                pinned: None,
             };
             if cluster.reconnect_all().await {
                 break;

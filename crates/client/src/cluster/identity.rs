@@ -3,7 +3,7 @@
 //!
 //! Invariant: once the cluster id is known, connections to nodes with a different id are rejected.
 //! The client switches ids only if the cluster was recreated: no known broker or bootstrap server
-//! reports the old id, and the last working bootstrap server reports a new id.
+//! reports the old id, and a bootstrap server reports a new id.
 //!
 //! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself,
 //! in a second request, because Kafka ignores them before a login. Other nodes are asked for their
@@ -15,7 +15,7 @@
 //! set `metadata.cluster.check.enable`.
 
 use std::sync::MutexGuard;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_wire::internal::sync::Mutex;
@@ -52,8 +52,6 @@ pub(super) struct IdentityCheck {
     proxied: Mutex<Vec<Broker>>,
     /// Whether the client has ever reached this cluster through an advertised address.
     has_reached_broker: AtomicBool,
-    /// The index of the bootstrap server that last answered for this cluster.
-    last_bootstrap_server: AtomicUsize,
 }
 
 impl IdentityCheck {
@@ -64,7 +62,6 @@ impl IdentityCheck {
             allows_proxies: !config.is_set(CHECK_CONFIG_KEY),
             proxied: Mutex::default(),
             has_reached_broker: AtomicBool::new(false),
-            last_bootstrap_server: AtomicUsize::new(0),
         })
     }
 
@@ -225,12 +222,9 @@ impl Cluster {
                 &credentials.address_map.actual(&servers[index]),
             ))
         };
-        let Some((check, expected)) = self.expected_id() else {
+        let Some((_, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
             note_answer(index);
-            if let Some(check) = &self.inner.identity_check {
-                check.last_bootstrap_server.store(index, Ordering::Relaxed);
-            }
             return Ok(connection);
         };
         let (mut rejected, mut failures, mut replacement) = (Vec::new(), Vec::new(), None);
@@ -260,15 +254,12 @@ impl Cluster {
                 Ok(response) => match verify_cluster_id(&expected, &response) {
                     Ok(()) => {
                         note_answer(index);
-                        check.last_bootstrap_server.store(index, Ordering::Relaxed);
                         return self
                             .check_advertised_listeners(&server, &response, of_brokers)
                             .map(|()| connection);
                     }
                     Err(error) => {
-                        if index == check.last_bootstrap_server.load(Ordering::Relaxed) {
-                            replacement = Some((connection, response));
-                        }
+                        replacement.get_or_insert((connection, response));
                         error
                     }
                 },
@@ -280,7 +271,10 @@ impl Cluster {
                 error,
             });
         }
-        let Some((connection, response)) = replacement else {
+
+        // The old cluster may be up if the call had no time to reach it, or tried only one broker.
+        let has_tried_all = !self.is_past_deadline() && self.preferred_broker.is_none();
+        let Some((connection, response)) = replacement.filter(|_| has_tried_all) else {
             return Err(ConnectFailures { failures }.into());
         };
         self.switch_cluster(&expected, &response)?;

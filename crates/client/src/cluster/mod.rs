@@ -25,11 +25,13 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use ottla_wire::internal::retries::NOTICES;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use self::identity::IdentityCheck;
@@ -80,6 +82,8 @@ pub struct Cluster {
     own: Option<(Use, Arc<Pool>)>,
     /// The broker that gets the requests that any broker could serve, while it is reachable.
     preferred_broker: Option<i32>,
+    /// The only incarnation of the cluster that this handle may change.
+    pinned: Option<u64>,
 }
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -103,7 +107,7 @@ struct Inner {
     call_timeout: Duration,
     retries: u32,
     backoff: Backoff,
-    metadata: RwLock<Arc<Metadata>>,
+    metadata: watch::Sender<Arc<Metadata>>,
     brokers_fetched: Mutex<Instant>,
     /// The duration of the fastest metadata request so far.
     round_trip: Mutex<Option<Duration>>,
@@ -185,7 +189,7 @@ impl Cluster {
                         u32::MAX
                     },
                     backoff: Backoff::for_retries(config),
-                    metadata: RwLock::default(),
+                    metadata: watch::Sender::default(),
                     brokers_fetched: Mutex::new(Instant::now()),
                     round_trip: Mutex::default(),
                     refreshes: Refreshes::new(),
@@ -195,6 +199,7 @@ impl Cluster {
                 deadline: None,
                 own: None,
                 preferred_broker: None,
+                pinned: None,
             };
             match config.kind() {
                 _ if config.is_lazy_connect() => {}
@@ -289,15 +294,19 @@ impl Cluster {
 
     /// Returns the cached metadata, without a request.
     pub fn metadata(&self) -> Arc<Metadata> {
-        Arc::clone(&self.inner.metadata.read())
+        Arc::clone(&self.inner.metadata.borrow())
     }
 
-    fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) {
-        let mut metadata = self.inner.metadata.write();
-        if let Some(next) = change(&metadata) {
+    /// Replaces the snapshot if `change` returns one, and returns whether it did.
+    fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
+        self.inner.metadata.send_if_modified(|metadata| {
+            let Some(next) = change(metadata) else {
+                return false;
+            };
             self.inner.pool.close_stale_addresses(next.brokers.values());
             *metadata = Arc::new(next);
-        }
+            true
+        })
     }
 
     /// Returns `default.api.timeout.ms` (for a producer `max.block.ms`), the time limit for calls
@@ -427,25 +436,51 @@ impl Cluster {
             .map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
-    /// Switches to the recreated cluster that has replaced `old_id`.
+    /// Switches to the recreated cluster that has replaced `old_id`, and discards the caches. The
+    /// new incarnation makes producers, consumers and group members discard their own state.
     fn switch_cluster(&self, old_id: &str, new: &MetadataResponse) -> Result<(), RequestError> {
         self.report_cluster_to_guard(new)?;
+
+        let new_id = new.cluster_id.as_deref().unwrap_or_default();
         // Several calls may find the new cluster at the same time.
-        let is_first = self.try_update_metadata(|metadata| {
-            let mut next = metadata.without_brokers();
-            next.cluster_id.clone_from(&new.cluster_id);
-            (metadata.cluster_id.as_deref() == Some(old_id)).then_some(next)
+        let is_first = self.replace(|metadata| {
+            (metadata.cluster_id.as_deref() == Some(old_id)).then(|| {
+                self.inner.pool.close();
+                self.inner.coordinators.lock().clear();
+                *self.inner.features.lock() = (-1, HashMap::new());
+                metadata.replaced_by(new_id)
+            })
         });
         if is_first {
-            let new_id = new.cluster_id.as_deref().unwrap_or_default();
             tracing::warn!(
+                target: NOTICES,
                 "cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; \
                  continuing with the new one"
             );
-            self.inner.pool.close();
-            *self.inner.features.lock() = (-1, HashMap::new());
         }
         Ok(())
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.inner.metadata.borrow().incarnation
+    }
+
+    /// Waits until the client has switched from `incarnation` to a recreated cluster.
+    pub(crate) fn replaced(&self, incarnation: u64) -> impl Future<Output = ()> + Send + use<> {
+        let mut snapshots = self.inner.metadata.subscribe();
+        async move {
+            // This only fails when the last handle is dropped, and then nobody waits.
+            let _ = snapshots.wait_for(|it| it.incarnation != incarnation).await;
+        }
+    }
+
+    /// Returns a handle that refuses to change any cluster but `incarnation`. It can still read
+    /// from a later one. A handle that is already pinned stays so.
+    pub(crate) fn pinned_to(&self, incarnation: u64) -> Cluster {
+        Cluster {
+            pinned: self.pinned.or(Some(incarnation)),
+            ..self.clone()
+        }
     }
 
     /// Rebootstraps after `metadata.recovery.rebootstrap.trigger.ms` without metadata.
@@ -683,9 +718,7 @@ impl Cluster {
         leader: i32,
         leader_epoch: i32,
     ) -> bool {
-        self.try_update_metadata(|metadata| {
-            metadata.with_leader(topic_partition, leader, leader_epoch)
-        })
+        self.replace(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
     }
 
     /// Like [`Cluster::update_leader`], but guards against hints for a deleted topic of the same
@@ -698,15 +731,9 @@ impl Cluster {
         leader_epoch: i32,
     ) -> bool {
         leader >= 0
-            && self.try_update_metadata(|metadata| {
+            && self.replace(|metadata| {
                 metadata.with_leader_hint(partition, topic_id, leader, leader_epoch)
             })
-    }
-
-    fn try_update_metadata(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
-        let mut changed = false;
-        self.replace(|metadata| change(metadata).inspect(|_| changed = true));
-        changed
     }
 
     /// Stores a broker's address that came with a response (KIP-951).

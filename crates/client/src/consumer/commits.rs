@@ -50,6 +50,8 @@ pub(super) struct Commit {
     member: Option<Member>,
     /// See [`State::losses`].
     losses: u64,
+    /// See [`State::incarnation`].
+    incarnation: u64,
     /// How long the commit is retried; `None` if it is sent once.
     limit: Option<Duration>,
     /// `None` for a periodic auto-commit, which no caller awaits.
@@ -73,6 +75,7 @@ impl Shared {
                 .is_group_managed()
                 .then(|| state.member.clone()),
             losses: state.losses,
+            incarnation: state.incarnation,
             limit,
             done,
         };
@@ -447,6 +450,10 @@ impl Commit {
             .map_err(ClientError::from)?;
 
         let metadata = shared.cluster.metadata();
+        if metadata.incarnation != self.incarnation {
+            return Err(ConsumerError::CommitFailed);
+        }
+
         // Leave out the positions of recreated topics. With topic ids in the request, the
         // coordinator detects these itself.
         let is_current = |partition: &TopicPartition, position: &Position| {

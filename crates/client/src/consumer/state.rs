@@ -279,6 +279,8 @@ pub(super) struct State {
     /// Counts partition removals, after which another member may own the partitions.
     pub(super) losses: u64,
     pub(super) seen_epochs: SeenEpochs,
+    /// The incarnation of the cluster to which the positions belong.
+    pub(super) incarnation: u64,
     /// Only in the leader of a classic group: the topics of all members.
     pub(super) group_topics: BTreeSet<String>,
 }
@@ -421,6 +423,22 @@ impl State {
             }
         }
         recreated
+    }
+
+    /// Discards all positions, because a recreated cluster has replaced theirs. A seek to the
+    /// beginning, the end or a time that is not resolved yet still applies.
+    pub(super) fn move_to_cluster(&mut self, incarnation: u64) {
+        self.incarnation = incarnation;
+        self.seen_epochs = SeenEpochs::default();
+
+        let partitions: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
+        for partition in partitions {
+            let need = match self.assigned[&partition].need {
+                FetchPrerequisite::Find(target) => FetchPrerequisite::Find(target),
+                _ => FetchPrerequisite::Committed,
+            };
+            self.clear_position(&partition, need);
+        }
     }
 
     /// Drops the buffered responses that were requested before a seek or an assignment change.

@@ -141,9 +141,18 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
             }
 
             self.next_beat = Instant::now();
-            match self.stay().await {
-                NextStep::Wait => {}
-                NextStep::End => return,
+            let replaced = self.cluster.replaced(self.cluster.incarnation());
+            tokio::select! {
+                biased;
+                () = replaced => {
+                    // The recreated cluster does not know the member, so it need not leave.
+                    self.may_have_joined = false;
+                    self.leave_and_drop_assignment().await;
+                }
+                next = self.stay() => match next {
+                    NextStep::Wait => {}
+                    NextStep::End => return,
+                },
             }
         }
     }

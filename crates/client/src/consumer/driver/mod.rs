@@ -172,11 +172,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
         subscribed: None,
     };
 
+    let mut incarnation = shared.cluster.incarnation();
+    shared.state().incarnation = incarnation;
     loop {
         let next = driver.start_jobs();
         tokio::select! {
             biased;
             () = shared.closed() => break,
+            () = shared.cluster.replaced(incarnation) => {
+                incarnation = shared.cluster.incarnation();
+                shared.state().move_to_cluster(incarnation);
+                driver.subscribed_at = None;
+            }
             Some(done) = driver.jobs.join_next(), if !driver.jobs.is_empty() => {
                 if let Ok(outcome) = done {
                     driver.finish(outcome);

@@ -108,38 +108,50 @@ impl Group {
         self.reason = reason;
     }
 
-    /// Runs the join and heartbeat loop until the future is dropped or the member must stop.
+    /// Runs the join and heartbeat loop until the future is dropped or the member must stop. In
+    /// a recreated cluster, the member loses its assignment and joins as a new one.
     pub fn work<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let mut failures = 0;
-            let mut next = NextStep::Wait;
             loop {
-                next = match next {
-                    NextStep::End => return,
-                    NextStep::Wait => protocol.wait_to_join().await,
-                    NextStep::Leave(reason) => {
-                        self.leave(reason).await;
-                        self.forget_member(protocol);
-                        NextStep::Wait
-                    }
-                    NextStep::Join => match self.join(protocol).await {
-                        Ok(()) => {
-                            failures = 0;
-                            self.stay(protocol).await
-                        }
-                        Err(JoinInterruption::Next(next)) => {
-                            failures = 0;
-                            next
-                        }
-                        Err(JoinInterruption::Failed(error)) => {
-                            let next = self.join_failed(protocol, error, failures).await;
-                            failures = failures.saturating_add(1);
-                            next
-                        }
-                    },
-                };
+                let replaced = self.cluster.replaced(self.cluster.incarnation());
+                tokio::select! {
+                    biased;
+                    () = replaced => self.forget_member(protocol),
+                    () = self.work_in_cluster(protocol) => return,
+                }
             }
         })
+    }
+
+    async fn work_in_cluster(&mut self, protocol: &mut dyn GroupProtocol) {
+        let mut failures = 0;
+        let mut next = NextStep::Wait;
+        loop {
+            next = match next {
+                NextStep::End => return,
+                NextStep::Wait => protocol.wait_to_join().await,
+                NextStep::Leave(reason) => {
+                    self.leave(reason).await;
+                    self.forget_member(protocol);
+                    NextStep::Wait
+                }
+                NextStep::Join => match self.join(protocol).await {
+                    Ok(()) => {
+                        failures = 0;
+                        self.stay(protocol).await
+                    }
+                    Err(JoinInterruption::Next(next)) => {
+                        failures = 0;
+                        next
+                    }
+                    Err(JoinInterruption::Failed(error)) => {
+                        let next = self.join_failed(protocol, error, failures).await;
+                        failures = failures.saturating_add(1);
+                        next
+                    }
+                },
+            };
+        }
     }
 
     /// Awaits `work` while heartbeating. Cancels it and returns `Err` if the member is evicted.

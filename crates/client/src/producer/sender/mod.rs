@@ -133,7 +133,7 @@ impl Sender {
 
         Sender {
             shared,
-            metadata: Arc::default(),
+            metadata: cluster.metadata(),
             cluster,
             sending,
             backoff,
@@ -202,6 +202,7 @@ impl Sender {
                     }
                 }
                 () = self.shared.wake.notified() => {}
+                () = self.cluster.replaced(self.metadata.incarnation) => {}
                 () = timer => {}
             }
         }
@@ -212,20 +213,17 @@ impl Sender {
         let now = Instant::now();
         // Each step lowers `next` to the time at which it has to run again.
         let mut next = None;
+        self.update_metadata();
         self.expire(now, &mut next);
         self.ensure_producer_id(now, &mut next);
         self.coordinate(now, &mut next);
 
-        let metadata = self.cluster.metadata();
-        let metadata_changed = !Arc::ptr_eq(&metadata, &self.metadata);
-        let ready = {
-            let mut accumulator = self.shared.accumulator();
-            if metadata_changed {
-                accumulator.update_topics(&metadata);
-            }
-            accumulator.ready(&metadata, now, self.shared.memory_is_short(), &self.backoff)
-        };
-        self.metadata = metadata;
+        let ready = self.shared.accumulator().ready(
+            &self.metadata,
+            now,
+            self.shared.memory_is_short(),
+            &self.backoff,
+        );
         next = earliest_deadline(next, ready.next);
 
         let mut progress = false;
@@ -244,6 +242,57 @@ impl Sender {
         self.refresh(now, &mut next);
 
         (progress, next)
+    }
+
+    /// Takes the current metadata snapshot. Returns whether it is of a recreated cluster.
+    fn update_metadata(&mut self) -> bool {
+        let metadata = self.cluster.metadata();
+        if Arc::ptr_eq(&metadata, &self.metadata) {
+            return false;
+        }
+
+        let is_replaced = metadata.incarnation != self.metadata.incarnation;
+        self.shared.accumulator().update_topics(&metadata);
+        self.metadata = metadata;
+        if is_replaced {
+            self.discard_cluster_state();
+        }
+        is_replaced
+    }
+
+    /// Discards everything that belongs to the replaced cluster. The new one may give the same
+    /// producer id to another producer, and would then take batches for duplicates. Batches without
+    /// a result go to the new cluster, unless they belong to a transaction.
+    fn discard_cluster_state(&mut self) {
+        self.tasks = JoinSet::new();
+        self.refreshing = false;
+        self.needs_epoch_bump.clear();
+        if !matches!(self.producer_id, ProducerIdState::NotWanted) {
+            self.producer_id = ProducerIdState::Wanted {
+                after: None,
+                failures: 0,
+            };
+        }
+
+        let mut unanswered = Vec::new();
+        for broker in self.brokers.values_mut() {
+            broker.connecting = false;
+            if let Some(connection) = broker.connection.take() {
+                connection.close();
+            }
+            broker.in_flight.take_expired(|_| true, &mut unanswered);
+        }
+
+        let mut accumulator = self.shared.accumulator();
+        accumulator.reset_sequences();
+        for batch in unanswered {
+            accumulator.requeue(batch);
+        }
+        // Expire the topics without batches, because their partition counts may have changed.
+        accumulator.topics_in_use(Instant::now(), std::time::Duration::ZERO);
+        if let Some(transactions) = &mut accumulator.transactions {
+            transactions.cluster_replaced();
+        }
     }
 
     /// Sends one request to a broker, if it is connected and may get another request. Starts to
@@ -425,6 +474,11 @@ impl Sender {
     }
 
     fn handle(&mut self, event: Event) {
+        // The event's task was started for the replaced cluster.
+        if self.update_metadata() {
+            return;
+        }
+
         match event {
             Event::Connected { broker, outcome } => self.on_connected(broker, outcome),
             Event::ProducerId(Ok(producer)) => {
@@ -580,7 +634,7 @@ impl Sender {
         self.report();
 
         if let Some(job) = job {
-            let cluster = self.cluster.clone();
+            let cluster = self.cluster.pinned_to(self.metadata.incarnation);
             self.tasks.spawn(async move {
                 let (response, bumps_epochs) = coordination::send_job(&cluster, &job).await;
                 Event::Coordinated {

@@ -86,7 +86,7 @@ impl TxnRequest {
 }
 
 /// A queued coordinator request, with the producer state needed to build it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::producer) struct Job {
     pub(in crate::producer) work: TxnRequest,
     pub(in crate::producer) transactional_id: Arc<str>,

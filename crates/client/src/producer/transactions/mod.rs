@@ -125,7 +125,7 @@ pub(super) struct Transactions {
     partitions: BTreeSet<TopicPartition>,
     jobs: Vec<Job>,
     next_order: u64,
-    in_flight: bool,
+    in_flight: Option<Job>,
     transition: Option<Transition>,
 }
 
@@ -156,7 +156,7 @@ impl Transactions {
             partitions: BTreeSet::new(),
             jobs: Vec::new(),
             next_order: 0,
-            in_flight: false,
+            in_flight: None,
             transition: None,
         }
     }
@@ -186,7 +186,7 @@ impl Transactions {
     }
 
     pub(super) fn has_jobs(&self) -> bool {
-        self.in_flight || !self.jobs.is_empty()
+        self.in_flight.is_some() || !self.jobs.is_empty()
     }
 
     pub(super) fn fatal_error(&self) -> Option<&ClientError> {
@@ -486,7 +486,7 @@ impl Transactions {
         now: Instant,
         next: &mut Option<Instant>,
     ) -> Option<Job> {
-        if self.in_flight {
+        if self.in_flight.is_some() {
             return None;
         }
 
@@ -511,7 +511,7 @@ impl Transactions {
             }
 
             let mut job = self.jobs.remove(at);
-            if is_end && !self.started {
+            if is_end && (!self.started || self.producer.is_none()) {
                 // The transaction never started on the coordinator, so complete it locally.
                 if self.reset(&job.done) {
                     job.done.complete(Ok(()));
@@ -519,10 +519,10 @@ impl Transactions {
                 continue;
             }
 
-            if !is_end {
+            if !is_end || job.producer.is_none() {
                 job.producer = self.producer;
             }
-            self.in_flight = true;
+            self.in_flight = Some(job.clone());
             return Some(job);
         }
     }
@@ -531,6 +531,7 @@ impl Transactions {
     ///
     /// The epoch bump is decided here, because batches can fail until the transaction ends.
     fn reset(&mut self, done: &Arc<Completion>) -> bool {
+        self.bump_epoch |= self.producer.is_none();
         let next = if self.bump_epoch {
             State::Initializing
         } else {
@@ -593,6 +594,40 @@ impl Transactions {
             transition.done.complete(Err(error.clone()));
         }
         error
+    }
+
+    /// Fails the open transaction and replaces the producer id, because the cluster was recreated.
+    /// The sender has cancelled the request in flight.
+    pub(super) fn cluster_replaced(&mut self) {
+        self.producer = None;
+        self.started = false;
+        self.features_epoch = -1;
+        self.new_partitions.clear();
+
+        let mut error = api_error(
+            ErrorCode::InconsistentClusterId,
+            "another cluster has replaced the one in which the transaction began",
+        );
+        if self.is_ongoing() {
+            error = self.abortable(error);
+        }
+
+        self.jobs.extend(self.in_flight.take());
+        self.jobs.retain(|job| {
+            let still_applies = matches!(
+                job.work,
+                TxnRequest::InitProducerId { .. } | TxnRequest::End { commit: false, .. }
+            );
+            if !still_applies {
+                job.done.complete(Err(error.clone()));
+            }
+            still_applies
+        });
+
+        // An open transaction gets the new id when it is aborted.
+        if self.state == State::Ready && self.jobs.is_empty() {
+            self.enqueue(TxnRequest::InitProducerId { raise: false }, Arc::default());
+        }
     }
 
     /// Fails all calls, because the producer is closed.

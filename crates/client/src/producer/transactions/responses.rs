@@ -93,7 +93,7 @@ impl Transactions {
         coordinator_bumps_epochs: Option<bool>,
         now: Instant,
     ) -> FollowUp {
-        self.in_flight = false;
+        self.in_flight = None;
         if let Some(bumps_epochs) = coordinator_bumps_epochs {
             self.coordinator_bumps_epochs = bumps_epochs;
         }
@@ -185,10 +185,11 @@ impl Transactions {
                     epoch: response.producer_epoch,
                 });
                 follow_up.reset_sequences = job.work == TxnRequest::InitProducerId { raise: true };
-                match self.move_to(State::Ready) {
-                    Ok(()) => Ok(true),
-                    Err(error) => Err(ErrorAction::Fatal(error)),
+                // In a recreated cluster the id is replaced without a call, in any state.
+                if self.state == State::Initializing {
+                    self.move_to(State::Ready).map_err(ErrorAction::Fatal)?;
                 }
+                Ok(true)
             }
             code @ (ErrorCode::TransactionalIdAuthorizationFailed
             | ErrorCode::ClusterAuthorizationFailed) => Err(ErrorAction::Abortable(code.into())),

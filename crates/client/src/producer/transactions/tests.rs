@@ -79,7 +79,7 @@ impl Fixture {
     fn work(&mut self) -> Option<TxnRequest> {
         self.next().map(|job| {
             let work = job.work.clone();
-            self.transactions.in_flight = false;
+            self.transactions.in_flight = None;
             self.transactions.jobs.push(job);
             work
         })

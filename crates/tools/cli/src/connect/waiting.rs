@@ -54,7 +54,10 @@ impl Client for Admin {
     }
 
     fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Admin, ClientError>> {
-        Box::pin(Admin::connect(config))
+        Box::pin(async move {
+            let admin = Admin::connect(config).await?;
+            Ok(ottla_client::internal::pin_to_cluster(&admin))
+        })
     }
 
     fn cause(error: &ClientError) -> Option<&ClientError> {
