@@ -18,7 +18,7 @@
 //!     let config = ClientConfig::with_servers(ClientKind::Producer, "localhost:9092")?;
 //!     let producer = Producer::connect(&config).await?;
 //!     let record = ProducerRecord { topic: "orders", value: Some(b"tea"), ..Default::default() };
-//!     let stored = producer.send(record).await?.wait().await?;
+//!     let stored = producer.send(record).await?.await?;
 //!     println!("stored in {}", stored.topic_partition);
 //!     Ok(())
 //! }

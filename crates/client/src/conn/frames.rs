@@ -46,7 +46,17 @@ pub(super) async fn write_frames(
     }
 }
 
+/// Closes the connection if its runtime ends, so that a client that lives longer opens another.
+struct CloseOnDrop<'a>(&'a Shared);
+
+impl Drop for CloseOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.close(Disconnect::ClosedHere);
+    }
+}
+
 pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
+    let _closing = CloseOnDrop(&shared);
     tokio::select! {
         _ = shared.ended() => {}
         io_error_text = read_until_closed(&mut socket, &shared) => shared.close(io_error_text),

@@ -1,5 +1,6 @@
 //! A producer batch for one partition, and its shared delivery result.
 
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -144,7 +145,8 @@ impl BatchResult {
 const BATCH_HAS_INVALID_RECORD: &str =
     "The record was not appended, because others in its batch are invalid";
 
-/// A handle to a record's delivery result. Dropping it does not cancel the send.
+/// A handle to a record's delivery result, which can be awaited. Dropping it does not cancel the
+/// send.
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) result: Arc<BatchResult>,
@@ -180,6 +182,15 @@ impl Delivery {
     /// Returns the partition that the producer chose.
     pub fn partition(&self) -> i32 {
         self.result.topic_partition.partition
+    }
+}
+
+impl IntoFuture for Delivery {
+    type Output = Result<RecordMetadata, ClientError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.wait())
     }
 }
 

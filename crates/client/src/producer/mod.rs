@@ -101,9 +101,45 @@ impl Shared {
     fn last_error(&self) -> Option<ClientError> {
         self.last_error.lock().clone()
     }
+
+    /// Fails every record that has no result yet, when the sender task has ended or is aborted.
+    fn fail_unfinished(&self) {
+        let (finished, batches, results) = {
+            let mut accumulator = self.accumulator();
+            accumulator.closed = true;
+            if let Some(transactions) = &mut accumulator.transactions {
+                transactions.close();
+            }
+            (
+                accumulator.take_waiting_results(),
+                accumulator.take_all(),
+                accumulator.unfinished(),
+            )
+        };
+
+        // These batches have their results, and only waited for older ones to be reported.
+        for (batch, outcome) in finished {
+            batch.complete(outcome);
+        }
+
+        let outcome = || Outcome::Failed {
+            error: ClientError::Closed("producer"),
+            record_errors: Vec::new(),
+        };
+        for batch in batches {
+            batch.complete(outcome());
+        }
+        for result in results {
+            result.complete(outcome());
+        }
+    }
 }
 
-/// A producer. All methods take `&self`, so several tasks can share one by reference.
+/// A producer. Clones share its buffer, its connections and its transaction. Closing one closes
+/// all, and dropping the last one fails the records that are not delivered yet.
+///
+/// It sends from a task on the runtime that created it. When that runtime ends, all calls fail.
+#[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
     cluster: Cluster,
@@ -113,7 +149,9 @@ pub struct Producer {
     max_block: Duration,
     max_request_size: usize,
     auto_create: AutoCreate,
-    task: Mutex<Option<JoinHandle<()>>>,
+    task: Arc<Mutex<Option<JoinHandle<()>>>>,
+    /// Counts the clones, so that exactly one finds itself the last. `None` only during the drop.
+    clones: Option<Arc<()>>,
 }
 
 impl Producer {
@@ -168,8 +206,15 @@ impl Producer {
             wants_id,
         );
 
+        let guard = SenderGuard(Arc::clone(&shared));
+        let task = tokio::spawn(async move {
+            let _guard = guard;
+            sender.run().await;
+        });
+
         Ok(Producer {
-            task: Mutex::new(Some(tokio::spawn(sender.run()))),
+            task: Arc::new(Mutex::new(Some(task))),
+            clones: Some(Arc::new(())),
             shared,
             cluster,
             clock,
@@ -528,61 +573,46 @@ impl Producer {
             task,
         };
         let Some(task) = &mut closing.task else {
-            return true;
+            // Another call has closed the producer, or is closing it.
+            return timeout(limit, self.flush()).await.is_ok();
         };
 
         let in_time = timeout(limit, &mut *task).await.is_ok();
         if !in_time {
             task.abort();
-            // This waits until the task has dropped its batches.
+            // This waits until the task has failed its batches.
             drop(task.await);
-            self.fail_unfinished();
         }
 
         closing.task = None;
         self.cluster.close();
         in_time
     }
-
-    /// Fails every record that has no result yet, after the sender task was aborted.
-    fn fail_unfinished(&self) {
-        let (finished, batches, results) = {
-            let mut accumulator = self.shared.accumulator();
-            accumulator.closed = true;
-            if let Some(transactions) = &mut accumulator.transactions {
-                transactions.close();
-            }
-            (
-                accumulator.take_waiting_results(),
-                accumulator.take_all(),
-                accumulator.unfinished(),
-            )
-        };
-
-        // These batches have their results, and only waited for older ones to be reported.
-        for (batch, outcome) in finished {
-            batch.complete(outcome);
-        }
-
-        let outcome = || Outcome::Failed {
-            error: ClientError::Closed("producer"),
-            record_errors: Vec::new(),
-        };
-        for batch in batches {
-            batch.complete(outcome());
-        }
-        for result in results {
-            result.complete(outcome());
-        }
-    }
 }
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        if let Some(task) = self.task.lock().take() {
+        let is_last = self.clones.take().and_then(Arc::into_inner).is_some();
+        if is_last && let Some(task) = self.task.lock().take() {
             task.abort();
-            self.fail_unfinished();
+            self.shared.fail_unfinished();
         }
+    }
+}
+
+/// Fails the remaining records and all later calls when the sender task ends, because otherwise
+/// they would wait forever.
+struct SenderGuard(Arc<Shared>);
+
+impl Drop for SenderGuard {
+    fn drop(&mut self) {
+        {
+            let mut accumulator = self.0.accumulator();
+            if !accumulator.closed {
+                accumulator.fatal = Some(ClientError::Closed("producer's tokio runtime"));
+            }
+        }
+        self.0.fail_unfinished();
     }
 }
 
