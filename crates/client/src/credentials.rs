@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_security::internal::lacks_mechanism;
+use ottla_security::internal::{TokenCallback, lacks_mechanism};
 use ottla_security::sasl::SaslClient;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::{SettingError, Settings};
@@ -42,6 +42,26 @@ impl Credentials {
             } else {
                 Mechanism::Supported(Arc::new(SaslClient::new(settings)?))
             })
+        })
+    }
+
+    /// Like [`Credentials::new`], but the tokens come from `callback`.
+    pub(crate) fn with_token_callback(
+        protocol: SecurityProtocol,
+        settings: &Settings,
+        callback: TokenCallback,
+    ) -> Result<Credentials, SettingError> {
+        if !protocol.uses_sasl() || settings.text("sasl.mechanism") != Some("OAUTHBEARER") {
+            return Err(SettingError(
+                "a token callback needs sasl.mechanism=OAUTHBEARER, and security.protocol=SASL_SSL \
+                 or SASL_PLAINTEXT"
+                    .to_owned(),
+            ));
+        }
+
+        Credentials::with(protocol, settings, || {
+            let client = SaslClient::with_token_callback(settings, callback)?;
+            Ok(Mechanism::Supported(Arc::new(client)))
         })
     }
 

@@ -23,6 +23,7 @@ pub use crate::http::proxy::is_no_proxy_host;
 use crate::jaas::LoginModule;
 pub use crate::network::Network;
 pub use crate::oauth::assertion::sign_jwt;
+pub use crate::oauth::token_source::TokenCallback;
 pub use crate::renewal::{FetchFuture, Lease, RenewingCache};
 pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::gssapi::server::check_gssapi;

@@ -22,10 +22,12 @@ mod value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub use bootstrap::BootstrapServer;
-use ottla_security::internal::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
+use ottla_security::internal::{
+    COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, TokenCallback,
+};
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::suggest;
@@ -167,6 +169,7 @@ pub struct ClientConfigBuilder {
     given: BTreeMap<Source, BTreeMap<String, String>>,
     profile: Option<Profile>,
     chooser: Option<ProfileChooser>,
+    token_callback: Option<TokenCallback>,
 }
 
 /// Selects a client's profile, given the bootstrap addresses from the command line and from the
@@ -264,6 +267,25 @@ impl ClientConfigBuilder {
     /// Sets the cluster profile that the user selected.
     pub fn profile(mut self, profile: impl Into<Option<Profile>>) -> ClientConfigBuilder {
         self.profile = profile.into();
+        self
+    }
+
+    /// Sets the source of the tokens for `sasl.mechanism=OAUTHBEARER`. `callback` returns a token
+    /// and the time at which it expires. All connections share the token, and the first login after
+    /// 80 % of its lifetime (`sasl.login.refresh.window.factor`) calls `callback` again.
+    pub fn token_callback<F, E>(
+        mut self,
+        callback: impl Fn() -> F + Send + Sync + 'static,
+    ) -> ClientConfigBuilder
+    where
+        F: Future<Output = Result<(String, SystemTime), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let callback: TokenCallback = Arc::new(move || {
+            let token = callback();
+            Box::pin(async move { token.await.map_err(|error| error.to_string()) })
+        });
+        self.token_callback = Some(callback);
         self
     }
 
@@ -376,7 +398,13 @@ impl ClientConfigBuilder {
             }
         }
         let references = providers::resolve(&mut merged, is_known)?;
-        ClientConfig::from_merged(self.kind, self.of_share_group, merged, references)
+        ClientConfig::from_merged(
+            self.kind,
+            self.of_share_group,
+            merged,
+            references,
+            self.token_callback,
+        )
     }
 }
 
@@ -388,6 +416,7 @@ impl ClientConfig {
             given: BTreeMap::new(),
             profile: None,
             chooser: None,
+            token_callback: None,
         }
     }
 
@@ -406,6 +435,7 @@ impl ClientConfig {
         of_share_group: bool,
         merged: BTreeMap<String, (String, Source)>,
         references: BTreeMap<String, String>,
+        token_callback: Option<TokenCallback>,
     ) -> Result<ClientConfig, ConfigError> {
         let mut values = BTreeMap::new();
         for definition in definitions::DEFINITIONS
@@ -447,7 +477,7 @@ impl ClientConfig {
             .into_iter()
             .map(|(key, (text, _))| (key, text))
             .collect();
-        config.load_credentials(&settings.with_references(references))?;
+        config.load_credentials(&settings.with_references(references), token_callback)?;
         config.credentials.address_map = address_map;
         Ok(config)
     }

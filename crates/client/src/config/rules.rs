@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_security::internal::TokenCallback;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
@@ -103,14 +104,21 @@ impl ClientConfig {
     }
 
     /// Loads the TLS keys and SASL credentials that `security.protocol` requires.
-    pub(super) fn load_credentials(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(super) fn load_credentials(
+        &mut self,
+        settings: &Settings,
+        token_callback: Option<TokenCallback>,
+    ) -> Result<(), ConfigError> {
         const KEY: &str = "security.protocol";
         let protocol = self
             .string(KEY)
             .and_then(SecurityProtocol::from_name)
             .unwrap_or(SecurityProtocol::Plaintext);
-        self.credentials = Credentials::new(protocol, settings)
-            .map_err(|error| ConfigError::rule(KEY, error.0))?;
+        let credentials = match token_callback {
+            Some(callback) => Credentials::with_token_callback(protocol, settings, callback),
+            None => Credentials::new(protocol, settings),
+        };
+        self.credentials = credentials.map_err(|error| ConfigError::rule(KEY, error.0))?;
         self.warnings.extend(
             self.credentials
                 .tls()

@@ -5,6 +5,8 @@
 //! renewed on demand during login, whereas Kafka uses a background thread.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::TOKEN_URL;
 use super::retriever::{self, Retriever, Token};
@@ -12,13 +14,16 @@ use super::unsecured::UnsecuredLogin;
 use crate::command::{SecretCommand, TOKEN_COMMAND};
 use crate::jaas::{self, LoginModule};
 use crate::java_class::{JWT_RETRIEVER, JWT_VALIDATOR, LOGIN_HANDLER, UNSECURED_LOGIN};
-use crate::renewal::{Lease, RenewingCache};
+use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, os_random, text_file};
 
 /// The librdkafka property that selects a token endpoint or a callback.
 const METHOD: &str = "sasl.oauthbearer.method";
+
+/// A program's own function that returns a token and its expiry.
+pub type TokenCallback = Arc<dyn Fn() -> FetchFuture<'static, (String, SystemTime)> + Send + Sync>;
 
 pub(crate) struct TokenSource(Source);
 
@@ -40,6 +45,13 @@ impl TokenSource {
 
     pub(super) fn fixed(token: Secret) -> TokenSource {
         TokenSource(Source::Fixed(token))
+    }
+
+    pub(crate) fn from_callback(
+        callback: TokenCallback,
+        settings: &Settings,
+    ) -> Result<TokenSource, SettingError> {
+        Cache::source(Origin::Callback(callback), settings).map(TokenSource)
     }
 
     /// Builds the token source. `retriever` is called only if tokens come from an issuer.
@@ -110,7 +122,7 @@ impl TokenSource {
         };
         match &cache.origin {
             Origin::Issuer(retriever) => retriever.endpoint.has_proxy(),
-            Origin::Command(_) => true,
+            Origin::Command(_) | Origin::Callback(_) => true,
         }
     }
 
@@ -133,6 +145,7 @@ struct Cache {
 enum Origin {
     Issuer(Box<Retriever>),
     Command(SecretCommand),
+    Callback(TokenCallback),
 }
 
 impl Cache {
@@ -151,6 +164,7 @@ impl Cache {
         } = match &self.origin {
             Origin::Issuer(retriever) => retriever.retrieve(now_ms).await?,
             Origin::Command(command) => run_token_command(command, now_ms).await?,
+            Origin::Callback(callback) => run_token_callback(callback).await?,
         };
         let [chance] = os_random::bytes()?;
         let delay_ms = self.schedule.delay_ms(
@@ -175,6 +189,21 @@ async fn run_token_command(command: &SecretCommand, now_ms: i64) -> Result<Token
         true => Ok(token),
         false => Err(command.printed("neither a token alone nor JSON with an access_token")),
     }
+}
+
+async fn run_token_callback(callback: &TokenCallback) -> Result<Token, String> {
+    let (token, expiry) = callback()
+        .await
+        .map_err(|problem| format!("the token callback failed: {problem}"))?;
+    if !is_token(&token) {
+        return Err("the token callback's token is empty, or has spaces or quotes".to_owned());
+    }
+
+    let expires_at = expiry.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(Token {
+        value: Secret::new(token),
+        expires_at_ms: i64::try_from(expires_at.as_millis()).unwrap_or(i64::MAX),
+    })
 }
 
 /// Returns whether `text` has the characters that RFC 6750 allows in a token.

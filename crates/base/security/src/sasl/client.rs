@@ -15,7 +15,7 @@ use super::{gssapi, oauthbearer, plain};
 use crate::command::{self, PASSWORD_COMMAND, TOKEN_COMMAND};
 use crate::jaas::{self, JaasContext, LoginModule};
 use crate::oauth::strimzi;
-use crate::oauth::token_source::TokenSource;
+use crate::oauth::token_source::{TokenCallback, TokenSource};
 use crate::quote::quote;
 use crate::renewal::FetchFuture;
 use crate::secret::Secret;
@@ -91,6 +91,26 @@ impl SaslClient {
             None => JaasContext::load_for_client(settings)?,
         };
         SaslClient::from_jaas(mechanism, settings, &context)
+    }
+
+    /// Creates an OAUTHBEARER client whose tokens come from `callback`, whatever other source the
+    /// properties name.
+    #[doc(hidden)]
+    pub fn with_token_callback(
+        settings: &Settings,
+        callback: TokenCallback,
+    ) -> Result<SaslClient, SettingError> {
+        let module = JaasContext::load_for_client(settings)?.module(jaas::OAUTH_MODULE);
+        let extensions = oauthbearer::extensions(&module)
+            .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+
+        Ok(SaslClient {
+            mechanism: Mechanism::OAuthBearer.name(),
+            credentials: Credentials::OAuthBearer {
+                tokens: Arc::new(TokenSource::from_callback(callback, settings)?),
+                extensions,
+            },
+        })
     }
 
     /// Returns whether neither `sasl.mechanism` nor credentials for the default, GSSAPI, are set.
