@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::messages::FeatureLevelRecord;
+use ottla_wire::protocol::messages::{FeatureLevelRecord, ProducerIdsRecord};
 
 use super::features;
 use super::record::VersionedRecord;
@@ -85,6 +85,16 @@ pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatEr
 
 /// Formats the directories if none of them is formatted yet. Returns whether it did.
 pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<bool, FormatError> {
+    format_if_new_with(options, bootstrap_records(), random)
+}
+
+/// Like [`format_if_new`], with the given bootstrap records.
+#[doc(hidden)]
+pub fn format_if_new_with(
+    options: &FormatOptions,
+    bootstrap: Vec<VersionedRecord>,
+    random: &mut Random,
+) -> Result<bool, FormatError> {
     if !needs_formatting(options)? {
         return Ok(false);
     }
@@ -114,7 +124,7 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
             .clone()
             .unwrap_or_else(|| Uuid::random(random).to_string()),
         node_id: options.node_id,
-        bootstrap: bootstrap_records(),
+        bootstrap,
         kraft_version: 1,
         voters: Some(VoterSet::new(voter)),
         now_ms: options.clock.now_ms(),
@@ -274,6 +284,30 @@ pub fn bootstrap_records() -> Vec<VersionedRecord> {
     levels
         .map(|level| VersionedRecord::new(record(level), 0))
         .collect()
+}
+
+/// Returns the bootstrap records of a cluster that `ottla serve` creates.
+///
+/// An ephemeral cluster's producer ids start at a random block. A producer that outlives the
+/// previous cluster at this address keeps its id, and if another producer got the same one, the
+/// brokers would drop batches as duplicates. Other clusters start at 0, because backups compare
+/// the next id to detect a reset.
+#[doc(hidden)]
+pub fn serve_bootstrap_records(is_ephemeral: bool, random: &mut Random) -> Vec<VersionedRecord> {
+    /// With 1,000 ids in a block, this stays below 2^39. Ids from 2^40 mark a restored cluster.
+    const BLOCKS: u64 = 1 << 29;
+
+    let mut records = bootstrap_records();
+    if is_ephemeral {
+        let first_block = ProducerIdsRecord {
+            broker_id: -1,
+            broker_epoch: -1,
+            next_producer_id: random.below(BLOCKS) as i64 * 1000,
+            ..Default::default()
+        };
+        records.push(VersionedRecord::new(first_block, 0));
+    }
+    records
 }
 
 fn format_java_date(now_ms: i64) -> String {

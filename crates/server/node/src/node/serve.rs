@@ -255,6 +255,7 @@ async fn serve(
         SystemClock::shared(),
         progress,
         topics,
+        options.ephemeral,
         before_ports,
         stop.received(),
     )

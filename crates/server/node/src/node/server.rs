@@ -29,7 +29,7 @@ use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum};
 use ottla_data_plane::context::{Node, Role};
 use ottla_data_plane::net::listener::{self, ConnectionLimiter};
 use ottla_log::metadata::config::directory_names;
-use ottla_log::metadata::format::format_if_new;
+use ottla_log::metadata::format::{format_if_new_with, serve_bootstrap_records};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::LogDirs;
@@ -95,6 +95,7 @@ impl Server {
             clock,
             progress,
             &topics,
+            false,
             |_, _| Ok(()),
             std::future::pending::<Infallible>(),
         )
@@ -110,6 +111,7 @@ impl Server {
         clock: Arc<dyn Clock>,
         progress: Arc<LoadProgress>,
         topics: &StartupTopics,
+        is_ephemeral: bool,
         before_ports: impl FnOnce(&BrokerConfig, &MetadataImage) -> Result<(), String>,
         stop: impl Future<Output = T>,
     ) -> Result<Result<Server, T>, StartError> {
@@ -137,7 +139,8 @@ impl Server {
         let mut tasks = within(cluster, serve).await?;
         let mut random = Random::from_entropy();
         let format = format_options(&config, &clock);
-        let is_new = format_if_new(&format, &mut random)?;
+        let bootstrap = serve_bootstrap_records(is_ephemeral, &mut random);
+        let is_new = format_if_new_with(&format, bootstrap, &mut random)?;
         if is_new {
             info!(
                 "formatted {}",

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use ottla_control_plane::config::schema_validation::REGISTRY_URL;
-use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::metadata::format::{Formatting, NewDirectory, serve_bootstrap_records};
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
 use ottla_wire::common::escape::shell_word;
@@ -126,7 +126,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     let security = secured
         .as_ref()
         .map(|secured| node_security(options, &secured.directory));
-    format(&nodes)?;
+    format(&nodes, options.ephemeral)?;
     for node in &nodes {
         stays_secure::update_marker(
             options,
@@ -412,14 +412,15 @@ fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
 }
 
 /// Formats the directories of a new cluster with a static quorum.
-fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
+fn format(nodes: &[PlannedNode], is_ephemeral: bool) -> anyhow::Result<()> {
     let mut random = Random::from_entropy();
     let cluster_id = Uuid::random(&mut random).to_string();
+    let bootstrap = serve_bootstrap_records(is_ephemeral, &mut random);
     for node in nodes.iter().filter(|node| !node.data().exists()) {
         let formatting = Formatting {
             cluster_id: cluster_id.clone(),
             node_id: node.id.into(),
-            bootstrap: bootstrap_records(),
+            bootstrap: bootstrap.clone(),
             kraft_version: 0,
             voters: None,
             now_ms: ottla_wire::common::clock::SystemClock::shared().now_ms(),
