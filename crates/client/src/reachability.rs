@@ -75,6 +75,11 @@ impl Reachability {
         state.brokers = brokers;
     }
 
+    /// Returns whether any advertised address has ever worked.
+    pub(crate) fn has_reached_broker(&self) -> bool {
+        !self.0.lock().reached.is_empty()
+    }
+
     /// Returns whether the client has ever been connected to this address.
     pub fn has_reached(&self, server: &str) -> bool {
         let state = self.0.lock();

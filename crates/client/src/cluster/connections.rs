@@ -232,7 +232,8 @@ impl Cluster {
             match broker {
                 Some(broker) => match self.connection_to(pool, &broker, use_).await {
                     Err(error)
-                        if has_wrong_cluster(&error.failures) && !self.has_reached_broker() =>
+                        if has_wrong_cluster(&error.failures)
+                            && !self.reachability().has_reached_broker() =>
                     {
                         // Propagate the fatal error if the whole cluster is unreachable.
                         self.any_connection().await?;

@@ -15,7 +15,6 @@
 //! set `metadata.cluster.check.enable`.
 
 use std::sync::MutexGuard;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_wire::internal::sync::Mutex;
@@ -50,8 +49,6 @@ pub(super) struct IdentityCheck {
     allows_proxies: bool,
     /// Brokers assumed to be behind a proxy, whose node id mismatch is tolerated.
     proxied: Mutex<Vec<Broker>>,
-    /// Whether the client has ever reached this cluster through an advertised address.
-    has_reached_broker: AtomicBool,
 }
 
 impl IdentityCheck {
@@ -61,12 +58,7 @@ impl IdentityCheck {
             checks_node_id: rebootstraps && !config.uses_controllers(),
             allows_proxies: !config.is_set(CHECK_CONFIG_KEY),
             proxied: Mutex::default(),
-            has_reached_broker: AtomicBool::new(false),
         })
-    }
-
-    pub(super) fn note_reached_broker(&self) {
-        self.has_reached_broker.store(true, Ordering::Relaxed);
     }
 
     fn proxied(&self) -> MutexGuard<'_, Vec<Broker>> {
@@ -84,13 +76,6 @@ impl Cluster {
                 .clone()
                 .filter(|id| !id.is_empty())?,
         ))
-    }
-
-    pub(super) fn has_reached_broker(&self) -> bool {
-        self.inner
-            .identity_check
-            .as_ref()
-            .is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
     }
 
     /// Fails if the peer belongs to a different cluster.
@@ -138,7 +123,6 @@ impl Cluster {
             if verdict != Some(ErrorCode::None) {
                 verify_cluster_id(&cluster_id, &describe(&connection, limit).await?)?;
             }
-            check.note_reached_broker();
             if verdict == Some(ErrorCode::RebootstrapRequired) {
                 self.accept_proxy(check, broker, &cluster_id, limit).await?;
             }
@@ -290,7 +274,7 @@ impl Cluster {
         cluster: &MetadataResponse,
         failures: &[ConnectFailure],
     ) -> Result<(), ClientError> {
-        if self.has_reached_broker() {
+        if self.reachability().has_reached_broker() {
             return Ok(());
         }
         let advertised: Vec<String> = cluster

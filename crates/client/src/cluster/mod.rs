@@ -523,9 +523,6 @@ impl Cluster {
                 .get(&broker.host, broker.port)
                 .is_none()
         {
-            if let Some(check) = &self.inner.identity_check {
-                check.note_reached_broker();
-            }
             self.inner
                 .pool
                 .adopt(broker.node_id, &broker.host, port, connection.until(None))

@@ -279,7 +279,7 @@ impl ClientConfigBuilder {
     ) -> ClientConfigBuilder
     where
         F: Future<Output = Result<(String, SystemTime), E>> + Send + 'static,
-        E: fmt::Display,
+        E: fmt::Display + 'static,
     {
         let callback: TokenCallback = Arc::new(move || {
             let token = callback();

@@ -223,10 +223,6 @@ impl Driver {
         drop(tokio::time::timeout(SESSION_CLOSE_TIMEOUT, all).await);
     }
 
-    fn backoff_pause(&self, failures: u32) -> Duration {
-        self.shared.cluster.backoff().pause(failures)
-    }
-
     /// Starts all jobs that are ready. Returns the next wake-up time.
     fn start_jobs(&mut self) -> Instant {
         let now = Instant::now();
