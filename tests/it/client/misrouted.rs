@@ -384,27 +384,23 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
 }
 
 #[tokio::test]
-async fn a_bootstrap_server_of_another_cluster_is_not_used_during_an_outage() {
-    let (proxy, stale) = (Proxy::start().await, Proxy::start().await);
-    let ours = SharedMetadata::new(Some("ours"), &[(1, port(proxy.address))])
+async fn the_client_follows_a_recreated_cluster_at_any_bootstrap_server() {
+    let (proxy, other_proxy) = (Proxy::start().await, Proxy::start().await);
+    let old = SharedMetadata::new(Some("old"), &[(1, port(proxy.address))])
         .start()
         .await;
-    let other = SharedMetadata::new(Some("theirs"), &[(1, port(stale.address))])
+    let new = SharedMetadata::new(Some("new"), &[(1, port(other_proxy.address))])
         .start()
         .await;
-    proxy.forward_to(ours.address);
-    let cluster = connect(&format!("{},{}", stale.address, proxy.address), &[]).await;
-    stale.forward_to(other.address);
+    proxy.forward_to(old.address);
+    let cluster = connect(&format!("{},{}", other_proxy.address, proxy.address), &[]).await;
+
+    other_proxy.forward_to(new.address);
+    redirect(&proxy, &cluster, Some(&old)).await;
+    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("old"));
+
     redirect(&proxy, &cluster, None).await;
-    let error = refreshed_id(&cluster)
-        .await
-        .expect_err("its cluster is down");
-    assert!(
-        error.recovery().is_retriable() && error.to_string().contains("belongs to cluster theirs"),
-        "{error}"
-    );
-    proxy.forward_to(ours.address);
-    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("ours"));
+    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("new"));
 }
 
 #[tokio::test]

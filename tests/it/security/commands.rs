@@ -1,5 +1,9 @@
 //! Tests of credential commands: who may set one, how often it runs, and what a failure shows.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, SystemTime};
+
 use ottla::client::{Admin, ClientConfig, ClientKind};
 use ottla::security::allow_commands;
 use ottla::security::sasl::SaslClient;
@@ -223,6 +227,48 @@ async fn a_secret_is_fetched_again_before_it_is_too_old() {
             Ok(message)
         );
     }
+}
+
+#[tokio::test]
+async fn a_programs_callback_provides_the_token() {
+    let node = Issuer::start().broker();
+    let builder = |more: &str| {
+        let properties = node.properties("SASL_SSL", more);
+        ClientConfig::builder(ClientKind::Admin)
+            .file(ottla::common::properties::parse(&properties).expect("properties"))
+    };
+
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&calls);
+    let config = builder("sasl.mechanism=OAUTHBEARER")
+        .token_callback(move || {
+            counted.fetch_add(1, Ordering::Relaxed);
+            let expiry = SystemTime::now() + Duration::from_secs(3600);
+            std::future::ready(Ok::<_, String>((token(1, "kafka", 3600), expiry)))
+        })
+        .build()
+        .expect("valid");
+    for _ in 0..2 {
+        Admin::connect(&config).await.expect("logs in");
+    }
+    assert_eq!(calls.load(Ordering::Relaxed), 1);
+
+    let failing = || async { Err::<(String, SystemTime), _>("the vault is sealed") };
+    let config = builder("sasl.mechanism=OAUTHBEARER")
+        .token_callback(failing)
+        .build();
+    let connected = Admin::connect(&config.expect("valid")).await;
+    let error = connected.err().expect("no token").to_string();
+    assert!(error.contains("the vault is sealed"), "{error}");
+
+    let config = builder("sasl.mechanism=PLAIN")
+        .token_callback(failing)
+        .build();
+    let error = config.expect_err("refused").to_string();
+    assert!(
+        error.contains("needs sasl.mechanism=OAUTHBEARER"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
