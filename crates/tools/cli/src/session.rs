@@ -317,6 +317,8 @@ impl Session {
     /// Installs the subscriber that prints the clients' notices. It also writes their logs to
     /// standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
+        ottla_client::internal::disable_config_logging();
+
         let parse = |filter: String| {
             EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string())
         };
