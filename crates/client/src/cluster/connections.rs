@@ -17,13 +17,18 @@ use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
 use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
-use crate::lost_brokers::{self, LostBrokers};
+use crate::guard::ChangeGuard;
+use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
+use crate::outage_log;
 use crate::pool::{self, BrokerRank, Pool, Use, first_success};
 use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt must run at least this long before a timeout counts as an outage.
 const MIN_WAIT_TO_PROVE_OUTAGE: Duration = Duration::from_millis(900);
+
+const PLANNED_ON_OLD_CLUSTER: &str = "this change was meant for a cluster that another one has \
+                                      replaced; repeat it if it applies to the new cluster";
 
 impl Cluster {
     /// Returns a connection to the least loaded connected broker, falling back to any known broker
@@ -99,6 +104,15 @@ impl Cluster {
                     if error.failures.iter().any(proves_outage) {
                         self.reachability().bootstrap_failed();
                     }
+                    // If there are known brokers, their failures have reported the outage.
+                    if failures.is_empty() {
+                        for failure in &error.failures {
+                            self.inner.pool.outages.log_connect_failure(
+                                &failure.server,
+                                std::slice::from_ref(failure),
+                            );
+                        }
+                    }
                     failures.retain(|failure| {
                         error
                             .failures
@@ -115,9 +129,12 @@ impl Cluster {
 
     /// Binds a connection to this handle's deadline and change guard.
     fn bind_deadline(&self, connection: Connection) -> Connection {
-        connection
-            .until(self.deadline)
-            .guarded(self.inner.guard.clone())
+        let guard = if self.pinned.is_some_and(|it| it != self.incarnation()) {
+            Some(ChangeGuard::new(|_| Err(PLANNED_ON_OLD_CLUSTER.to_owned())))
+        } else {
+            self.inner.guard.clone()
+        };
+        connection.until(self.deadline).guarded(guard)
     }
 
     async fn connection_to(
@@ -157,7 +174,7 @@ impl Cluster {
     }
 
     pub(crate) fn reachability(&self) -> Arc<Reachability> {
-        Arc::clone(&self.inner.pool.losses().reachability)
+        Arc::clone(&self.inner.pool.outages.reachability)
     }
 
     pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
@@ -185,7 +202,7 @@ impl Cluster {
         };
         self.reachability().failed(
             pool::format_address(server),
-            lost_brokers::reason(failures),
+            outage_log::reason(&failures.failures),
             brokers,
         );
     }
@@ -215,7 +232,8 @@ impl Cluster {
             match broker {
                 Some(broker) => match self.connection_to(pool, &broker, use_).await {
                     Err(error)
-                        if has_wrong_cluster(&error.failures) && !self.has_reached_broker() =>
+                        if has_wrong_cluster(&error.failures)
+                            && !self.reachability().has_reached_broker() =>
                     {
                         // Propagate the fatal error if the whole cluster is unreachable.
                         self.any_connection().await?;
@@ -300,7 +318,7 @@ impl Cluster {
         if !self.inner.is_reconnecting.swap(true, Ordering::Relaxed) {
             tokio::spawn(reconnect_loop(Arc::downgrade(&self.inner)));
         }
-        self.inner.pool.losses().subscribe()
+        self.inner.pool.outages.lost.subscribe()
     }
 
     /// Reconnects to the cluster and its unreachable brokers. Returns whether all succeeded.
@@ -308,11 +326,12 @@ impl Cluster {
         if self.refresh(Topics::None, AutoCreate::Never).await.is_err() {
             return false;
         }
+        let lost = self.inner.pool.outages.lost.borrow().clone();
         let mut all = true;
         for broker in self.metadata().brokers.values() {
             let server = u16::try_from(broker.port)
                 .map(|port| pool::format_address(&(broker.host.clone(), port)));
-            if server.is_ok_and(|server| self.inner.pool.losses().is_lost(&server)) {
+            if server.is_ok_and(|server| lost.contains_key(&server)) {
                 all &= self
                     .connection_to(&self.inner.pool, broker, Use::General)
                     .await
@@ -339,11 +358,11 @@ fn proves_outage(failure: &ConnectFailure) -> bool {
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
 async fn reconnect_loop(inner: Weak<Inner>) {
-    let Some(losses) = inner.upgrade().map(|inner| inner.pool.losses()) else {
+    let Some(broken) = inner.upgrade().map(|inner| Arc::clone(&inner.pool.broken)) else {
         return;
     };
     loop {
-        losses.broken.notified().await;
+        broken.notified().await;
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
@@ -352,6 +371,7 @@ async fn reconnect_loop(inner: Weak<Inner>) {
                 deadline: None,
                 own: None,
                 preferred_broker: None,
+                pinned: None,
             };
             if cluster.reconnect_all().await {
                 break;

@@ -5,8 +5,8 @@
 //! `metadata.max.age.ms` or when a call finds that it is wrong ([`Cluster::recover`]). When none of
 //! the announced brokers can be reached, the client asks the bootstrap servers again, unless
 //! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request,
-//! `identity` checks that a connection has reached it, and `coordinators` finds the coordinators of
-//! groups and transactions.
+//! `identity` checks that a connection has reached it, `refresh` combines the metadata requests of
+//! concurrent callers, and `coordinators` finds the coordinators of groups and transactions.
 //!
 //! Invariant: only one cache refresh runs at a time, and only this file replaces the snapshot.
 //!
@@ -15,6 +15,7 @@
 mod connections;
 mod coordinators;
 mod identity;
+mod refresh;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,14 +25,17 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use ottla_wire::internal::retries::NOTICES;
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use self::identity::IdentityCheck;
+use self::refresh::Refreshes;
 use crate::boxed::{Boxed, SendBoxed};
 use crate::config::{ClientConfig, ClientKind};
 use crate::conn::{Connection, RequestError};
@@ -78,6 +82,8 @@ pub struct Cluster {
     own: Option<(Use, Arc<Pool>)>,
     /// The broker that gets the requests that any broker could serve, while it is reachable.
     preferred_broker: Option<i32>,
+    /// The only incarnation of the cluster that this handle may change.
+    pinned: Option<u64>,
 }
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -101,11 +107,11 @@ struct Inner {
     call_timeout: Duration,
     retries: u32,
     backoff: Backoff,
-    metadata: RwLock<Arc<Metadata>>,
+    metadata: watch::Sender<Arc<Metadata>>,
     brokers_fetched: Mutex<Instant>,
     /// The duration of the fastest metadata request so far.
     round_trip: Mutex<Option<Duration>>,
-    refreshing: tokio::sync::Mutex<()>,
+    refreshes: Refreshes,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     /// The newest finalized feature levels that a broker has announced, and their epoch.
     features: Mutex<(i64, HashMap<String, i16>)>,
@@ -132,7 +138,7 @@ impl Cluster {
                     .await
                     .map_err(ClientError::Connect)?;
             }
-            let pool = Pool::new(config, client_id);
+            let pool = Pool::new(config, client_id, Arc::default());
             let map = &config.credentials().address_map;
             let mut bootstrap: Vec<_> = config
                 .bootstrap_servers()
@@ -184,16 +190,17 @@ impl Cluster {
                         u32::MAX
                     },
                     backoff: Backoff::for_retries(config),
-                    metadata: RwLock::default(),
+                    metadata: watch::Sender::default(),
                     brokers_fetched: Mutex::new(Instant::now()),
                     round_trip: Mutex::default(),
-                    refreshing: tokio::sync::Mutex::default(),
+                    refreshes: Refreshes::new(),
                     coordinators: Mutex::default(),
                     features: Mutex::new((-1, HashMap::new())),
                 }),
                 deadline: None,
                 own: None,
                 preferred_broker: None,
+                pinned: None,
             };
             match config.kind() {
                 _ if config.is_lazy_connect() => {}
@@ -244,8 +251,9 @@ impl Cluster {
         config: &ClientConfig,
         client_id: &str,
     ) -> Cluster {
+        let pool = Pool::new(config, client_id, Arc::clone(&self.inner.pool.outages));
         Cluster {
-            own: Some((use_, Arc::new(Pool::new(config, client_id)))),
+            own: Some((use_, Arc::new(pool))),
             ..self.clone()
         }
     }
@@ -266,6 +274,11 @@ impl Cluster {
         *fastest = Some(fastest.map_or(elapsed, |fastest| fastest.min(elapsed)));
     }
 
+    fn is_past_deadline(&self) -> bool {
+        self.deadline
+            .is_some_and(|deadline| deadline <= Instant::now())
+    }
+
     /// Awaits `work` until the call's deadline.
     async fn with_deadline<F: Future>(&self, work: F) -> Result<F::Output, ClientError> {
         let Some(deadline) = self.deadline else {
@@ -282,15 +295,19 @@ impl Cluster {
 
     /// Returns the cached metadata, without a request.
     pub fn metadata(&self) -> Arc<Metadata> {
-        Arc::clone(&self.inner.metadata.read())
+        Arc::clone(&self.inner.metadata.borrow())
     }
 
-    fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) {
-        let mut metadata = self.inner.metadata.write();
-        if let Some(next) = change(&metadata) {
+    /// Replaces the snapshot if `change` returns one, and returns whether it did.
+    fn replace(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
+        self.inner.metadata.send_if_modified(|metadata| {
+            let Some(next) = change(metadata) else {
+                return false;
+            };
             self.inner.pool.close_stale_addresses(next.brokers.values());
             *metadata = Arc::new(next);
-        }
+            true
+        })
     }
 
     /// Returns `default.api.timeout.ms` (for a producer `max.block.ms`), the time limit for calls
@@ -334,14 +351,17 @@ impl Cluster {
     }
 
     /// Fetches metadata once and updates the cache. The returned response has per-topic errors.
+    /// Concurrent callers share one request, which is sent after each of their calls began.
     pub async fn refresh(
         &self,
         topics: Topics<'_>,
         auto_create: AutoCreate,
     ) -> Result<MetadataResponse, ClientError> {
-        self.fetch_metadata(topics, auto_create).await
+        self.refresh_after(Duration::ZERO, topics, auto_create)
+            .await
     }
 
+    /// Sends one request and updates the cache. The caller holds the lock of [`Refreshes`].
     #[inline(never)]
     fn fetch_metadata<'a>(
         &'a self,
@@ -349,7 +369,6 @@ impl Cluster {
         auto_create: AutoCreate,
     ) -> Boxed<'a, Result<MetadataResponse, ClientError>> {
         Box::pin(async move {
-            let _one_at_a_time = self.with_deadline(self.inner.refreshing.lock()).await?;
             self.rebootstrap_if_overdue();
             let connection = self.any_connection().await?;
             let sent_at = Instant::now();
@@ -418,25 +437,51 @@ impl Cluster {
             .map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
-    /// Switches to the recreated cluster that has replaced `old_id`.
+    /// Switches to the recreated cluster that has replaced `old_id`, and discards the caches. The
+    /// new incarnation makes producers, consumers and group members discard their own state.
     fn switch_cluster(&self, old_id: &str, new: &MetadataResponse) -> Result<(), RequestError> {
         self.report_cluster_to_guard(new)?;
+
+        let new_id = new.cluster_id.as_deref().unwrap_or_default();
         // Several calls may find the new cluster at the same time.
-        let is_first = self.try_update_metadata(|metadata| {
-            let mut next = metadata.without_brokers();
-            next.cluster_id.clone_from(&new.cluster_id);
-            (metadata.cluster_id.as_deref() == Some(old_id)).then_some(next)
+        let is_first = self.replace(|metadata| {
+            (metadata.cluster_id.as_deref() == Some(old_id)).then(|| {
+                self.inner.pool.close();
+                self.inner.coordinators.lock().clear();
+                *self.inner.features.lock() = (-1, HashMap::new());
+                metadata.replaced_by(new_id)
+            })
         });
         if is_first {
-            let new_id = new.cluster_id.as_deref().unwrap_or_default();
             tracing::warn!(
+                target: NOTICES,
                 "cluster {new_id} has replaced cluster {old_id} at the bootstrap servers; \
                  continuing with the new one"
             );
-            self.inner.pool.close();
-            *self.inner.features.lock() = (-1, HashMap::new());
         }
         Ok(())
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.inner.metadata.borrow().incarnation
+    }
+
+    /// Waits until the client has switched from `incarnation` to a recreated cluster.
+    pub(crate) fn replaced(&self, incarnation: u64) -> impl Future<Output = ()> + Send + use<> {
+        let mut snapshots = self.inner.metadata.subscribe();
+        async move {
+            // This only fails when the last handle is dropped, and then nobody waits.
+            let _ = snapshots.wait_for(|it| it.incarnation != incarnation).await;
+        }
+    }
+
+    /// Returns a handle that refuses to change any cluster but `incarnation`. It can still read
+    /// from a later one. A handle that is already pinned stays so.
+    pub(crate) fn pinned_to(&self, incarnation: u64) -> Cluster {
+        Cluster {
+            pinned: self.pinned.or(Some(incarnation)),
+            ..self.clone()
+        }
     }
 
     /// Rebootstraps after `metadata.recovery.rebootstrap.trigger.ms` without metadata.
@@ -479,9 +524,6 @@ impl Cluster {
                 .get(&broker.host, broker.port)
                 .is_none()
         {
-            if let Some(check) = &self.inner.identity_check {
-                check.note_reached_broker();
-            }
             self.inner
                 .pool
                 .adopt(broker.node_id, &broker.host, port, connection.until(None))
@@ -497,6 +539,18 @@ impl Cluster {
         names: &[String],
         auto_create: AutoCreate,
     ) -> Result<BTreeMap<String, Result<Arc<TopicMetadata>, ClientError>>, ClientError> {
+        self.wait_for_topics(names, auto_create, 0).await
+    }
+
+    /// Like [`Cluster::topics`], but also waits until each topic has `min_partitions`.
+    async fn wait_for_topics(
+        &self,
+        names: &[String],
+        auto_create: AutoCreate,
+        min_partitions: usize,
+    ) -> Result<BTreeMap<String, Result<Arc<TopicMetadata>, ClientError>>, ClientError> {
+        let is_large_enough =
+            |topic: &&Arc<TopicMetadata>| topic.partitions.len() >= min_partitions;
         let call = &self.until(Instant::now() + self.inner.call_timeout);
         let mut attempts = call.attempts("metadata");
         let mut found = BTreeMap::new();
@@ -506,21 +560,30 @@ impl Cluster {
             let fresh = |topic: &Arc<TopicMetadata>| {
                 topic.is_complete() && topic.fetched.elapsed() < self.inner.max_age
             };
-            wanted.retain(
-                |name| match metadata.topic(name).filter(|topic| fresh(topic)) {
+            wanted.retain(|name| {
+                match metadata
+                    .topic(name)
+                    .filter(is_large_enough)
+                    .filter(|topic| fresh(topic))
+                {
                     Some(topic) => {
                         found.insert(name.clone(), Ok(Arc::clone(topic)));
                         false
                     }
                     None => true,
-                },
-            );
+                }
+            });
         }
+
+        let mut pause = Duration::ZERO;
         while !wanted.is_empty() {
-            let response = match call.refresh(Topics::Named(&wanted), auto_create).await {
+            let refreshed = call
+                .refresh_after(pause, Topics::Named(&wanted), auto_create)
+                .await;
+            let response = match refreshed {
                 Ok(response) => response,
                 Err(error) => {
-                    attempts.pause(error).await?;
+                    pause = attempts.next_pause(error)?;
                     continue;
                 }
             };
@@ -531,7 +594,7 @@ impl Cluster {
                 let code = ErrorCode::from_code(topic.error_code);
                 match code {
                     ErrorCode::None => {
-                        if let Some(topic) = metadata.topic(name) {
+                        if let Some(topic) = metadata.topic(name).filter(is_large_enough) {
                             found.insert(name.clone(), Ok(Arc::clone(topic)));
                         }
                     }
@@ -548,9 +611,10 @@ impl Cluster {
             if !wanted.is_empty() {
                 // Treat a topic missing from the response as not yet created.
                 let error = error.unwrap_or_else(|| ErrorCode::UnknownTopicOrPartition.into());
-                if let Err(last) = attempts.pause(error).await {
-                    for name in wanted.drain(..) {
-                        found.insert(name, Err(last.clone()));
+                match attempts.next_pause(error) {
+                    Ok(next) => pause = next,
+                    Err(last) => {
+                        found.extend(wanted.drain(..).map(|name| (name, Err(last.clone()))))
                     }
                 }
             }
@@ -564,17 +628,21 @@ impl Cluster {
         name: &str,
         auto_create: AutoCreate,
     ) -> Result<Arc<TopicMetadata>, ClientError> {
-        self.topic_boxed(name, auto_create).await
+        self.wait_for_topic(name, auto_create, 0).await
     }
 
+    /// Like [`Cluster::topic`], but also waits until the topic has `min_partitions`.
     #[inline(never)]
-    fn topic_boxed<'a>(
+    pub(crate) fn wait_for_topic<'a>(
         &'a self,
         name: &'a str,
         auto_create: AutoCreate,
+        min_partitions: usize,
     ) -> Boxed<'a, Result<Arc<TopicMetadata>, ClientError>> {
         Box::pin(async move {
-            let mut found = self.topics(&[name.to_owned()], auto_create).await?;
+            let mut found = self
+                .wait_for_topics(&[name.to_owned()], auto_create, min_partitions)
+                .await?;
             found
                 .remove(name)
                 .unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
@@ -648,9 +716,7 @@ impl Cluster {
         leader: i32,
         leader_epoch: i32,
     ) -> bool {
-        self.try_update_metadata(|metadata| {
-            metadata.with_leader(topic_partition, leader, leader_epoch)
-        })
+        self.replace(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
     }
 
     /// Like [`Cluster::update_leader`], but guards against hints for a deleted topic of the same
@@ -663,15 +729,9 @@ impl Cluster {
         leader_epoch: i32,
     ) -> bool {
         leader >= 0
-            && self.try_update_metadata(|metadata| {
+            && self.replace(|metadata| {
                 metadata.with_leader_hint(partition, topic_id, leader, leader_epoch)
             })
-    }
-
-    fn try_update_metadata(&self, change: impl FnOnce(&Metadata) -> Option<Metadata>) -> bool {
-        let mut changed = false;
-        self.replace(|metadata| change(metadata).inspect(|_| changed = true));
-        changed
     }
 
     /// Stores a broker's address that came with a response (KIP-951).

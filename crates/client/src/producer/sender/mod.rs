@@ -105,11 +105,10 @@ pub(super) struct Sender {
     producer_id: ProducerIdState,
     /// Partitions whose sequences restart in the next epoch. Any entry triggers an epoch bump.
     needs_epoch_bump: BTreeSet<TopicPartition>,
-    /// Whether to fetch metadata at `refresh_after`, without waiting for `metadata.max.age.ms`.
+    /// Whether to fetch metadata after the backoff, without waiting for `metadata.max.age.ms`.
     refresh_wanted: bool,
     refreshing: bool,
-    refresh_failures: u32,
-    refresh_after: Instant,
+    refresh_has_failed: bool,
     refreshed: Instant,
     leader_timer: RetryTimer,
     producer_id_timer: RetryTimer,
@@ -134,7 +133,7 @@ impl Sender {
 
         Sender {
             shared,
-            metadata: Arc::default(),
+            metadata: cluster.metadata(),
             cluster,
             sending,
             backoff,
@@ -145,8 +144,7 @@ impl Sender {
             needs_epoch_bump: BTreeSet::new(),
             refresh_wanted: false,
             refreshing: false,
-            refresh_failures: 0,
-            refresh_after: Instant::now(),
+            refresh_has_failed: false,
             refreshed: Instant::now(),
             leader_timer: RetryTimer::default(),
             producer_id_timer: RetryTimer::default(),
@@ -204,6 +202,7 @@ impl Sender {
                     }
                 }
                 () = self.shared.wake.notified() => {}
+                () = self.cluster.replaced(self.metadata.incarnation) => {}
                 () = timer => {}
             }
         }
@@ -214,20 +213,17 @@ impl Sender {
         let now = Instant::now();
         // Each step lowers `next` to the time at which it has to run again.
         let mut next = None;
+        self.update_metadata();
         self.expire(now, &mut next);
         self.ensure_producer_id(now, &mut next);
         self.coordinate(now, &mut next);
 
-        let metadata = self.cluster.metadata();
-        let metadata_changed = !Arc::ptr_eq(&metadata, &self.metadata);
-        let ready = {
-            let mut accumulator = self.shared.accumulator();
-            if metadata_changed {
-                accumulator.update_topics(&metadata);
-            }
-            accumulator.ready(&metadata, now, self.shared.memory_is_short(), &self.backoff)
-        };
-        self.metadata = metadata;
+        let ready = self.shared.accumulator().ready(
+            &self.metadata,
+            now,
+            self.shared.memory_is_short(),
+            &self.backoff,
+        );
         next = earliest_deadline(next, ready.next);
 
         let mut progress = false;
@@ -238,7 +234,7 @@ impl Sender {
         let leaderless_topic = ready
             .unknown_leaders
             .first()
-            .filter(|_| self.refresh_failures == 0);
+            .filter(|_| !self.refresh_has_failed);
         self.leader_timer.set_leaderless(leaderless_topic);
         if !ready.unknown_leaders.is_empty() {
             self.refresh_wanted = true;
@@ -246,6 +242,57 @@ impl Sender {
         self.refresh(now, &mut next);
 
         (progress, next)
+    }
+
+    /// Takes the current metadata snapshot. Returns whether it is of a recreated cluster.
+    fn update_metadata(&mut self) -> bool {
+        let metadata = self.cluster.metadata();
+        if Arc::ptr_eq(&metadata, &self.metadata) {
+            return false;
+        }
+
+        let is_replaced = metadata.incarnation != self.metadata.incarnation;
+        self.shared.accumulator().update_topics(&metadata);
+        self.metadata = metadata;
+        if is_replaced {
+            self.discard_cluster_state();
+        }
+        is_replaced
+    }
+
+    /// Discards everything that belongs to the replaced cluster. The new one may give the same
+    /// producer id to another producer, and would then take batches for duplicates. Batches without
+    /// a result go to the new cluster, unless they belong to a transaction.
+    fn discard_cluster_state(&mut self) {
+        self.tasks = JoinSet::new();
+        self.refreshing = false;
+        self.needs_epoch_bump.clear();
+        if !matches!(self.producer_id, ProducerIdState::NotWanted) {
+            self.producer_id = ProducerIdState::Wanted {
+                after: None,
+                failures: 0,
+            };
+        }
+
+        let mut unanswered = Vec::new();
+        for broker in self.brokers.values_mut() {
+            broker.connecting = false;
+            if let Some(connection) = broker.connection.take() {
+                connection.close();
+            }
+            broker.in_flight.take_expired(|_| true, &mut unanswered);
+        }
+
+        let mut accumulator = self.shared.accumulator();
+        accumulator.reset_sequences();
+        for batch in unanswered {
+            accumulator.requeue(batch);
+        }
+        // Expire the topics without batches, because their partition counts may have changed.
+        accumulator.topics_in_use(Instant::now(), std::time::Duration::ZERO);
+        if let Some(transactions) = &mut accumulator.transactions {
+            transactions.cluster_replaced();
+        }
     }
 
     /// Sends one request to a broker, if it is connected and may get another request. Starts to
@@ -427,6 +474,11 @@ impl Sender {
     }
 
     fn handle(&mut self, event: Event) {
+        // The event's task was started for the replaced cluster.
+        if self.update_metadata() {
+            return;
+        }
+
         match event {
             Event::Connected { broker, outcome } => self.on_connected(broker, outcome),
             Event::ProducerId(Ok(producer)) => {
@@ -514,18 +566,13 @@ impl Sender {
     fn on_refreshed(&mut self, outcome: Result<(), ClientError>) {
         self.refreshing = false;
         self.refreshed = Instant::now();
+        self.refresh_has_failed = outcome.is_err();
+        self.cluster.back_off_refresh(self.refresh_has_failed);
 
-        match outcome {
-            Ok(()) => self.refresh_failures = 0,
-            Err(error) => {
-                self.refresh_wanted = true;
-                self.refresh_failures += 1;
-                self.on_cluster_unreachable(error);
-            }
+        if let Err(error) = outcome {
+            self.refresh_wanted = true;
+            self.on_cluster_unreachable(error);
         }
-
-        // Back off after a success too, to avoid a busy loop during leader elections.
-        self.refresh_after = self.refreshed + self.backoff.pause(self.refresh_failures);
     }
 
     /// Keeps records queued while the cluster is unreachable, unless sending to it is forbidden.
@@ -587,7 +634,7 @@ impl Sender {
         self.report();
 
         if let Some(job) = job {
-            let cluster = self.cluster.clone();
+            let cluster = self.cluster.pinned_to(self.metadata.incarnation);
             self.tasks.spawn(async move {
                 let (response, bumps_epochs) = coordination::send_job(&cluster, &job).await;
                 Event::Coordinated {
@@ -652,7 +699,7 @@ impl Sender {
         }
 
         let due = if self.refresh_wanted {
-            self.refresh_after
+            self.cluster.next_refresh()
         } else {
             self.refreshed + self.sending.metadata_max_age
         };
