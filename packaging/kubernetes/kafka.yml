@@ -1,14 +1,13 @@
-# Three nodes, each a broker and a controller, for Kubernetes 1.32 or later. No real cluster has run
-# this file; docs/broker/kubernetes.md says what to change before you apply it.
+# Three nodes without TLS or passwords, each a broker and a controller, for Kubernetes 1.32 or later.
+# docs/broker/kubernetes.md says what to change before you apply it, and has the secured Helm chart.
 
-# Gives each pod a name that stays the same: kafka-0.kafka-nodes and so on.
+# Names each pod by its current IP address: kafka-0.kafka-nodes and so on.
 apiVersion: v1
 kind: Service
 metadata:
   name: kafka-nodes
 spec:
   clusterIP: None
-  # A pod becomes ready only after the controllers have found each other by these names.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: kafka
@@ -16,6 +15,35 @@ spec:
     - {name: clients, port: 9092}
     - {name: controller, port: 9093}
     - {name: metrics, port: 9404}
+---
+# The nodes advertise these Services. Their IP addresses outlive the pods, so a cached DNS answer is
+# never stale. Nodes must reach each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kafka-0
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: kafka-0}
+  ports: [{name: clients, port: 9092}, {name: controller, port: 9093}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: kafka-1
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: kafka-1}
+  ports: [{name: clients, port: 9092}, {name: controller, port: 9093}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: kafka-2
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: kafka-2}
+  ports: [{name: clients, port: 9092}, {name: controller, port: 9093}]
 ---
 # The address with which clients begin: kafka:9092.
 apiVersion: v1
@@ -60,11 +88,10 @@ spec:
       # The service "kafka" would set KAFKA_PORT and others, which the image takes for settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A broker hands its partitions over and syncs its logs before it ends.
-      terminationGracePeriodSeconds: 180
+      # A pod waits up to an hour for /can-stop. Then it hands its partitions over and syncs its logs.
+      terminationGracePeriodSeconds: 3780
       securityContext:
         runAsNonRoot: true
-        # The image names its user, and Kubernetes can check only a number.
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
@@ -100,7 +127,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
             - name: DOMAIN
-              value: kafka-nodes.$(NAMESPACE).svc
+              value: $(NAMESPACE).svc
             - name: KAFKA_NODE_ID
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
@@ -140,6 +167,10 @@ spec:
             timeoutSeconds: 5
             # It fails for a moment on all nodes while the controllers elect a leader.
             failureThreshold: 3
+          # A rollout ignores the disruption budget, and would stop this pod while another is down.
+          lifecycle:
+            preStop:
+              httpGet: {path: /can-stop, port: metrics}
           # A limit on memory would also limit the page cache, from which consumers read.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
