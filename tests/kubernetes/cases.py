@@ -192,7 +192,7 @@ def scaling(site):
 
     def replicas():
         topics = json.loads(kafka.ottla("topics", "--describe", "--output", "json"))
-        return {(it["name"], part["partition"]): part["replicas"] for it in topics for part in it["partitions"]}
+        return {(it["topic"], part["partition"]): part["replicas"] for it in topics for part in it["partitions"]}
 
     pods = kafka.uids()
     with kafka.load.during("3 to 5"):
@@ -315,7 +315,8 @@ def services(site):
         stream = f"CREATE STREAM IF NOT EXISTS s{index} (line STRING) WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='KAFKA');"
         request(index, 8088, "ksql", {"ksql": stream})
     wait_for("the connector's records", lambda: "appuser" in kafka.ottla("consume", "lines-2"))
-    assert "c2" in kafka.ottla("connect", "list")
+    assert "c2" in kafka.ottla("connect", "status")
+    assert "s2" in kafka.ottla("schemas", "list")
 
     url = f"https://{kafka.host(0)}:8080"
     browser = ["env", f"CHROMIUM={shutil.which('chromium')}", f"CONSOLE={url}", f"PASSWORD={password}"]

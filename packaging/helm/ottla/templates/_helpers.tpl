@@ -130,13 +130,13 @@ resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
 {{- end }}
 {{- end }}
 
-{{- /* Takes the root, and whether the sources may be missing. */}}
+{{- /* Takes the root, and whether the sources may be missing. The mode 288 is 0440. */}}
 {{- define "ottla.volumes" -}}
 {{- $root := first . }}
 {{- $name := include "ottla.name" $root -}}
 - {name: config, configMap: {name: {{ quote $name }}, optional: {{ last . }}}}
-- {name: cluster, secret: {secretName: {{ $name }}-cluster, optional: {{ last . }}}}
+- {name: cluster, secret: {secretName: {{ $name }}-cluster, defaultMode: 288, optional: {{ last . }}}}
 {{- if $root.Values.secure }}
-- {name: tls, secret: {secretName: {{ include "ottla.tlsSecret" $root | quote }}, optional: {{ last . }}}}
+- {name: tls, secret: {secretName: {{ include "ottla.tlsSecret" $root | quote }}, defaultMode: 288, optional: {{ last . }}}}
 {{- end }}
 {{- end }}

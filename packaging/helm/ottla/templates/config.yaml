@@ -17,7 +17,12 @@ data:
     ssl.truststore.type=PEM
     ssl.truststore.location=/etc/ottla/tls/ca.crt
     {{- end }}
-  profiles.json: '{"profiles": {"node": {"file": "/etc/ottla/config/client.properties"}}}'
+  {{- $profile := dict "file" "/etc/ottla/config/client.properties" }}
+  {{- if .Values.services.schemaRegistry }}
+  {{- $url := printf "%s://%s:8081" (.Values.secure | ternary "https" "http") (include "ottla.commonHost" .) }}
+  {{- $_ := set $profile "properties" (dict "schema.registry.url" $url) }}
+  {{- end }}
+  profiles.json: {{ dict "profiles" (dict "node" $profile) | toJson | quote }}
   {{- with .Values.topics }}
   topics.json: {{ dict "topics" . | toJson | quote }}
   {{- end }}
