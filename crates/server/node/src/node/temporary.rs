@@ -167,6 +167,7 @@ fn run(
             SystemClock::shared(),
             Arc::default(),
             topics,
+            false,
             |_, _| Ok(()),
             std::future::pending::<Infallible>(),
         )

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::time::Duration;
 
 use ottla_client::ClientConfig;
 use ottla_wire::internal::notices::ABOUT_TO_STOP;
