@@ -95,9 +95,9 @@ fn any_value(random: &mut Random, ty: &Type) -> Value {
         Type::Boolean => Value::Boolean(sign > 0),
         Type::Integer => Value::Integer(short),
         Type::Date => Value::Date(short),
-        Type::Time => ottla_sql_language::times::time_value(long),
+        Type::Time => time_value(long),
         Type::BigInt => Value::BigInt(long),
-        Type::Timestamp => ottla_sql_language::times::timestamp_value(long),
+        Type::Timestamp => timestamp_value(long),
         Type::Double if length == 0 => Value::Double(f64::from_bits(bits)),
         Type::Double => Value::Double(pick(random, &DOUBLES).copysign(sign.into())),
         Type::Decimal { .. } => BigDecimal::new(
