@@ -148,6 +148,25 @@ fn listed_services_have_the_nodes_users_and_acls_and_reload_its_certificate() {
 }
 
 #[test]
+fn services_inherit_a_key_and_a_certificate_that_are_named_apart() {
+    let machine = Machine::new();
+    let lines = "ottla.services=schema-registry=0,connect=0,sql=0,ui=0\n\
+                 ssl.keystore.location=\n\
+                 ssl.key.location=certs/server/server.pem\n\
+                 ssl.certificate.location=certs/server/server.pem\n\
+                 ssl.truststore.location=\n\
+                 ssl.ca.location=certs/server/ca.pem";
+    let (node, _) = Process::start(&mut machine.serve(&["SASL_SSL"], lines), "ottla ready on ");
+
+    for url in SERVICES.map(|name| url_of(&node, name)) {
+        assert!(url.starts_with("https://"), "{url}");
+        eventually(format!("{url} presents the certificate"), || {
+            machine.ask("certs", &url, "", "GET /health")
+        });
+    }
+}
+
+#[test]
 fn a_service_logs_in_with_the_nodes_certificate_and_checks_passwords_on_another_listener() {
     let machine = Machine::new();
     let mut serve = machine.serve(&["SSL", "SASL_SSL"], "");
