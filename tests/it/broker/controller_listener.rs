@@ -3,11 +3,14 @@
 use std::net::SocketAddr;
 
 use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use ottla::protocol::messages::{
+    ApiVersionsRequest, ControllerRegistrationRequest, DescribeClusterRequest,
+};
 use test_support::broker::{Broker, command};
 use test_support::connection::{Connection, produce_request};
 use test_support::ports::free_address;
 use test_support::records::batch;
+use test_support::wait::wait_until;
 
 /// Starts a node with Kafka's example listeners on free ports. Returns its controller address.
 pub(crate) fn node() -> (tempfile::TempDir, Broker, SocketAddr) {
@@ -76,6 +79,37 @@ fn a_second_node_starts_with_the_same_properties_file() {
         i32::from(address.port()),
         "the first still has it"
     );
+}
+
+#[test]
+fn a_controller_warns_when_another_process_registers_with_its_id() {
+    let (dir, address) = (tempfile::tempdir().expect("a directory"), free_address());
+    let log = dir.path().join("log");
+    let listeners = format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}");
+    let _broker = Broker::start_command(
+        command(&[
+            "--data",
+            &dir.path().join("data").display().to_string(),
+            &listeners,
+        ])
+        .env("KAFKA_LOG", "info")
+        .stderr(std::fs::File::create(&log).expect("a file")),
+    );
+    let has_warned = || {
+        let text = std::fs::read_to_string(&log).expect("readable");
+        text.contains("another process has registered as controller 1")
+    };
+    assert!(!has_warned());
+
+    let other = ControllerRegistrationRequest {
+        controller_id: 1,
+        ..Default::default()
+    };
+    let mut controller = Connection::open(address);
+    wait_until("the warning", || {
+        assert_eq!(controller.call(&other, 0).error_code, 0);
+        has_warned()
+    });
 }
 
 #[test]

@@ -37,11 +37,21 @@ async fn keep_registered(
     }: &Node,
     registration: ControllerRegistrationRequest,
 ) {
-    let mut pause = INITIAL_BACKOFF;
+    let id = registration.controller_id;
+    let (mut pause, mut was_registered) = (INITIAL_BACKOFF, false);
     loop {
-        metadata
+        let image = metadata
             .wait_for(|image| needs_registration(image, &registration))
             .await;
+        // Without a pause, two processes would replace each other as fast as the quorum commits.
+        if std::mem::take(&mut was_registered) && image.cluster.controllers.contains_key(&id) {
+            warn!(
+                "another process has registered as controller {id}; two nodes must not have the \
+                 same node.id, so stop the wrong one now"
+            );
+            sleep(MAX_BACKOFF).await;
+        }
+
         let response = controller.register_controller(registration.clone()).await;
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
@@ -49,13 +59,14 @@ async fn keep_registered(
             sleep(pause).await;
             pause = (2 * pause).min(MAX_BACKOFF);
         } else {
-            info!("registered as controller {}", registration.controller_id);
+            info!("registered as controller {id}");
             // Time out, because a registration that is removed at once never appears in an image.
-            let _ = timeout(
+            was_registered = timeout(
                 MAX_BACKOFF,
                 metadata.wait_for(|image| !needs_registration(image, &registration)),
             )
-            .await;
+            .await
+            .is_ok();
             pause = INITIAL_BACKOFF;
         }
     }
