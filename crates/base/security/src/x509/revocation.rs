@@ -199,7 +199,8 @@ impl Revocations {
                             expired_on(end)
                         ),
                         None => format!(
-                            "may be revoked: {PROPERTY} has no list for it that {name} has signed"
+                            "may be revoked: {PROPERTY} has no list for it that {name} has signed \
+                             (for a CA without lists, set {PARTIAL_PROPERTY}=true)"
                         ),
                     },
                 );
