@@ -425,6 +425,8 @@ fn a_stored_query_pauses_while_its_owner_lacks_access_and_loses_no_record() {
     team.restart();
     wait_for(&team, "lacks Read on the topic pay");
     assert!(queries(&team).contains("PAUSED"));
+    let answer = team.ok("ottla sql --profile owner 'RESUME ALL'");
+    assert!(answer.contains("stays paused"), "{answer}");
     assert_eq!(copied(&team), "");
 
     team.ok("ottla acls allow alice read topic pay");

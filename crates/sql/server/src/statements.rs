@@ -468,8 +468,12 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
         }
     }
     let mut warnings = plan.warnings.clone();
+    let mut message = applied.message.as_str();
     for query in &applied.resumed {
-        warnings.extend(node.persistent.seen(&query.id).denial);
+        if let Some(denial) = node.persistent.seen(&query.id).denial {
+            message = "A query stays paused until its owner has access again.";
+            warnings.push(denial);
+        }
     }
     if let Some(query) = &applied.started {
         warnings.extend(
@@ -482,7 +486,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     }
     Ok(json!({
         "@type": "currentStatus", "statementText": plan.command.statement, "commandId": plan.command.id,
-        "commandStatus": { "status": "SUCCESS", "message": applied.message, "queryId": applied.started.as_ref().map(|query| &query.id) },
+        "commandStatus": { "status": "SUCCESS", "message": message, "queryId": applied.started.as_ref().map(|query| &query.id) },
         "commandSequenceNumber": offset, "warnings": warnings.iter().map(|message| json!({ "message": message })).collect::<Value>(),
     }))
 }
