@@ -212,3 +212,27 @@ fn a_service_without_its_brokers_is_retried_while_the_node_and_the_others_serve(
         "{health}"
     );
 }
+
+#[test]
+fn health_waits_for_a_service_that_is_still_starting() {
+    // The registry waits for a response from this port.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let servers = silent.local_addr().expect("an address");
+    let address = test_support::ports::free_address().to_string();
+    let _node = Process::spawn(&mut test_support::broker::command(&[
+        "--ephemeral",
+        "--listen",
+        &address,
+        "--with=schema-registry=0",
+        &format!("--override=schema-registry.kafkastore.bootstrap.servers={servers}"),
+    ]));
+
+    test_support::wait::wait_until("health reports the start", || {
+        let words = ["health", "--wait", "200ms", "--bootstrap-server", &address];
+        let output = ottla(&words).output().expect("it runs");
+        assert!(!output.status.success(), "{output:?}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        said.contains("waiting: schema-registry is still starting")
+            && output.status.code() == Some(3)
+    });
+}

@@ -73,7 +73,9 @@ pub(crate) fn parse_state_line(line: &[u8]) {
 }
 
 pub(crate) fn metrics(out: &mut Exposition) {
-    let services = all();
+    // A node may recover its logs for a long time, which must not raise an alert for its services.
+    let mut services = all();
+    services.retain(|service| service.state != State::Starting);
     if services.is_empty() {
         return;
     }

@@ -17,12 +17,15 @@ pub enum State {
     /// The service's process has exited and its replacement is not ready yet, or it is slow to
     /// start.
     Restarting,
+    /// The node has not finished the service's first start, which has not failed or been slow yet.
+    Starting,
 }
 
-const STATES: [(State, &str); 3] = [
+const STATES: [(State, &str); 4] = [
     (State::Running, "running"),
     (State::Silent, "silent"),
     (State::Restarting, "restarting"),
+    (State::Starting, "starting"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -119,6 +119,7 @@ fn run(
 ) -> anyhow::Result<()> {
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
+        services::report_starting(&options.services);
         StartupTopics::read(read_topics, options.topics.as_deref(), 1, Some(count))?;
         return nodes::run(
             &options,
@@ -128,6 +129,7 @@ fn run(
     }
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     options.take_services(colocated_services, &mut file)?;
+    services::report_starting(&options.services);
     let secured = options
         .secure
         .then(|| SecureSetup::node(&options, &mut file.properties))

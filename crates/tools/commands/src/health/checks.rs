@@ -164,7 +164,7 @@ fn check_nodes(facts: &Snapshot) -> Check {
 }
 
 fn check_services(facts: &Snapshot) -> Check {
-    let mut check = Check::new("services");
+    let (mut check, mut starting) = (Check::new("services"), Vec::new());
     for ServiceReport {
         name,
         state,
@@ -214,7 +214,13 @@ fn check_services(facts: &Snapshot) -> Check {
                 );
             }
             State::Running => {}
+            State::Starting => starting.push(name.as_str()),
         }
+    }
+    if !starting.is_empty() {
+        let verb = if starting.len() == 1 { "is" } else { "are" };
+        let reason = format!("{} {verb} still starting", starting.join(", "));
+        check.skip(Some(&DataGap::transient(reason)));
     }
     check.summary = format!(
         "{} running",

@@ -358,6 +358,7 @@ fn start(
 /// Keeps a node's standard input open, and writes service states and registry settings to it.
 async fn send_service_states(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
+    states.mark_changed();
     while states.changed().await.is_ok() {
         let lines = service_report::to_json(&states.borrow_and_update())
             + "\n"

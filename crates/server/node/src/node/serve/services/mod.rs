@@ -17,6 +17,7 @@ use ottla_control_plane::config::BrokerConfig;
 use ottla_security::certificates::Directory;
 use ottla_service::colocated::ServiceContext;
 use ottla_service::loggers::LogFormat;
+use ottla_wire::internal::service_report::State;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -29,6 +30,7 @@ use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 
 use self::supervisor::Supervisor;
 use super::own_registry;
+use crate::service_states;
 
 /// The shutdown timeouts per service and for all services together.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,6 +49,13 @@ pub(super) struct Host<'a> {
     pub(super) certificates: Option<&'a Directory>,
     pub(super) config: &'a BrokerConfig,
     pub(super) json_log: bool,
+}
+
+/// Lists the services as starting. Call it before the node serves, or `ottla health` misses them.
+pub(super) fn report_starting(chosen: &[ChosenService]) {
+    for service in chosen {
+        service_states::set_state(service.colocated.name, State::Starting);
+    }
 }
 
 /// Returns the host of the first `HOST:PORT` in a list.
