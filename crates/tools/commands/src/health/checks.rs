@@ -29,6 +29,10 @@ const DAY_MS: i64 = 86_400_000;
 const RENEW_HINT: &str =
     "renew each; for those that ottla generated, see 'ottla certificates --help'";
 
+const ELECTION: &str = "'ottla leader-election --election-type unclean --all-topic-partitions'";
+const ELECT_RUNNING: &str = "elect running replicas, which loses the records that they lack, or \
+                             all if their disks are new";
+
 pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     let (internal_topics, redundancy) = super::redundancy::evaluate(facts);
     let mut checks = vec![
@@ -66,22 +70,25 @@ fn add_effects_to_cause(checks: &mut [Check]) {
         return;
     };
 
-    let mut effects = Vec::new();
     for finding in others
         .iter()
         .flat_map(|check| &check.findings)
         .filter(|it| it.is_effect)
     {
         let (effect, names) = finding.message.split_once(": ").unwrap_or_default();
-        if finding.kind == "offline" {
-            effects.push(format!("{effect} ({names})"));
-            cause.advice += &format!(". As for the offline partitions, {}", finding.advice);
+        let subject = finding.items.counted();
+        let verb = if finding.items.count == 1 {
+            "is"
         } else {
-            effects.push(effect.to_owned());
+            "are"
+        };
+        cause.message += &format!(". {subject} {verb}{}", effect.trim_start_matches(&subject));
+        if finding.kind == "offline" {
+            cause.message += &format!(": {names}");
         }
-    }
-    if !effects.is_empty() {
-        cause.message += &format!(", which leaves {}", effects.join(" and "));
+        if finding.advice.contains(ELECT_RUNNING) {
+            cause.advice += &format!(". As a last resort, {ELECT_RUNNING}: {ELECTION}");
+        }
     }
 }
 
@@ -133,8 +140,7 @@ fn check_nodes(facts: &Snapshot) -> Check {
             Broker::Fenced => fenced.add(format_args!("{id}")),
         }
     }
-    let advice =
-        "start each, or check the network and its advertised.listeners; stop no other node";
+    let advice = "check the process, the network and advertised.listeners, and stop no other node";
     check.name_brokers("brokerUnreachable", silent, "unreachable", advice);
     if let Some((id, _)) = facts
         .brokers
@@ -334,7 +340,8 @@ fn check_quorum(facts: &Snapshot) -> Check {
     }
     let voters = leader.log.current_voters.len();
     let advice = format!(
-        "start each, and stop no other: the quorum needs {} of {voters}",
+        "start {}, and stop no other: the quorum needs {} of {voters}",
+        if silent.count == 1 { "it" } else { "them" },
         leader.majority()
     );
     check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
@@ -430,7 +437,6 @@ fn check_partitions(facts: &Snapshot) -> Check {
 
 /// Returns the advice for the offline partitions, whose replicas on `missing` are out of sync.
 fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
-    const ELECTION: &str = "'ottla leader-election --election-type unclean --all-topic-partitions'";
     let mut down = missing.clone();
     down.retain(|&id| !facts.is_responding(id));
     if down.is_empty() && !missing.is_empty() {
@@ -455,10 +461,7 @@ fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
             .iter()
             .any(|&id| facts.is_responding(id))
     }) {
-        format!(
-            "{advice}. If that is impossible, elect running replicas, which loses the records that \
-             they lack, or all if their disks are new: {ELECTION}"
-        )
+        format!("{advice}. If that is impossible, {ELECT_RUNNING}: {ELECTION}")
     } else {
         advice
     }

@@ -37,6 +37,8 @@ pub(super) struct Snapshot {
     pub(super) notices: BTreeSet<Notice>,
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
+    /// The brokers' `min.insync.replicas`, or 0 if it is unknown or no topic inherits it.
+    pub(super) default_min_isr: usize,
     /// Why `topics` may be incomplete.
     pub(super) unlisted_topics: Option<DataGap>,
     /// The adding replicas of ongoing reassignments, by topic and partition.

@@ -167,7 +167,7 @@ pub(super) async fn collect_snapshot(
         .err()
         .or(unlisted_topics);
     let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
-    let min_isrs = largest_min_isrs(&source, &connections, &names).await;
+    let (default_min_isr, min_isrs) = largest_min_isrs(&source, &connections, &names).await;
     let topics = topics
         .into_iter()
         .zip(min_isrs)
@@ -193,6 +193,7 @@ pub(super) async fn collect_snapshot(
         notices,
         quorum,
         topics: topics.collect(),
+        default_min_isr,
         unlisted_topics,
         adding: Ok(AddingReplicas::new()),
         balancer: Value::Null,
@@ -633,13 +634,13 @@ struct MinIsr {
     is_inherited: bool,
 }
 
-/// Returns `min.insync.replicas` of each topic, in the order of `names`. Without ELR the brokers'
-/// values may differ, and any replica may become the leader, so the largest counts.
+/// Returns the brokers' `min.insync.replicas`, and that of each topic in the order of `names`.
+/// Without ELR the brokers' values may differ, and any replica may lead, so the largest counts.
 async fn largest_min_isrs(
     source: &Connection,
     connections: &BTreeMap<i32, Connection>,
     names: &[&str],
-) -> Vec<Fetched<usize>> {
+) -> (usize, Vec<Fetched<usize>>) {
     let told = min_isrs(source, names).await;
     let mut of_brokers: Fetched<usize> = Ok(0);
     // Querying one topic without an override is enough to learn each broker's default.
@@ -673,7 +674,7 @@ async fn largest_min_isrs(
             own => own.map(|it| it.replicas),
         });
     }
-    values
+    (of_brokers.unwrap_or(0), values)
 }
 
 /// Returns each topic's `min.insync.replicas` on one broker, in the order of `names`.

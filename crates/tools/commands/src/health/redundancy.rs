@@ -24,7 +24,9 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let is_internal =
         |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
 
-    let mut internal = check_topics(facts, "internal topics", &is_internal);
+    let mut internal = check_topics(facts, "internal topics", &|topic, is_general| {
+        !is_general && is_internal(topic)
+    });
     internal.summary = match names.iter().filter(|name| is_internal(name)).count() {
         0 => "none exists yet".to_owned(),
         count if facts.brokers.len() < 2 => {
@@ -33,7 +35,12 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         count => format!("{} with a replica to spare", pluralize(count, "topic")),
     };
 
-    let mut check = check_topics(facts, "redundancy", &|topic| !is_internal(topic));
+    let mut check = check_topics(facts, "redundancy", &|topic, is_general| {
+        is_general || !is_internal(topic)
+    });
+    if is_default_too_high(facts) && check.findings.iter().any(|it| it.kind == "minIsrTooHigh") {
+        (internal.applies, internal.summary) = (false, "see redundancy".to_owned());
+    }
     check.summary = "any one node can fail".to_owned();
     let mut nodes: BTreeSet<i32> = facts.brokers.keys().copied().collect_set();
     if let Quorum::Led(leader) = &facts.quorum {
@@ -72,17 +79,23 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     (internal, (nodes.len() > 1).then_some(check))
 }
 
-fn check_topics(facts: &Snapshot, name: &'static str, includes: &dyn Fn(&str) -> bool) -> Check {
+/// Returns whether the cluster's `min.insync.replicas` needs all of the usual replicas.
+fn is_default_too_high(facts: &Snapshot) -> bool {
+    facts.default_min_isr >= facts.brokers.len().min(USUAL_REPLICAS)
+}
+
+/// `includes` gets a topic's name, and whether the cluster's default is what makes it fragile.
+fn check_topics(
+    facts: &Snapshot,
+    name: &'static str,
+    includes: &dyn Fn(&str, bool) -> bool,
+) -> Check {
     let mut check = Check::new(name);
     let wanted = facts.brokers.len().min(USUAL_REPLICAS);
     let [mut few, mut strict] = ["topic"; 2].map(AffectedItems::new);
     let mut topics = String::new();
 
-    for topic in facts
-        .topics
-        .iter()
-        .filter(|it| wanted > 1 && includes(&it.name))
-    {
+    for topic in facts.topics.iter().filter(|_| wanted > 1) {
         let fragile = topic.partitions.iter().filter_map(|partition| {
             let replicas = partition.replica_nodes.len();
             outage(topic, partition, replicas.checked_sub(1)?)
@@ -92,6 +105,12 @@ fn check_topics(facts: &Snapshot, name: &'static str, includes: &dyn Fn(&str) ->
         let Some(replicas) = fragile.min() else {
             continue;
         };
+        if !includes(
+            &topic.name,
+            replicas >= wanted && is_default_too_high(facts),
+        ) {
+            continue;
+        }
         if replicas < wanted && few.count < MAX_TOPICS_IN_COMMAND {
             topics += &format!(" --topic {}", topic.name);
         }
@@ -109,14 +128,22 @@ fn check_topics(facts: &Snapshot, name: &'static str, includes: &dyn Fn(&str) ->
 
     let advice = format!(
         "add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} \
-         --execute', and set default.replication.factor={wanted} for new topics"
+         --execute'"
     );
     let state = "would be unavailable if one broker failed";
     check.list(Status::Warning, "tooFewReplicas", few, state, &advice);
-    let advice =
-        "set min.insync.replicas below the number of replicas, or add brokers and replicas";
+    let advice = if is_default_too_high(facts) {
+        format!(
+            "add brokers and replicas, or lower min.insync.replicas in the properties files and \
+             with 'ottla configs --alter --broker-defaults --add-config min.insync.replicas={}'",
+            wanted.saturating_sub(1)
+        )
+    } else {
+        "set min.insync.replicas below the number of replicas, or add brokers and replicas"
+            .to_owned()
+    };
     let state = "would reject writes with acks=all if one broker failed";
-    check.list(Status::Warning, "minIsrTooHigh", strict, state, advice);
+    check.list(Status::Warning, "minIsrTooHigh", strict, state, &advice);
     check.skip(facts.unlisted_topics.as_ref());
     check
 }

@@ -219,7 +219,7 @@ impl Check {
         advice: &str,
     ) {
         if items.count > 0 {
-            let message = format!("{} {state}: {items}", pluralize(items.count, items.noun));
+            let message = format!("{} {state}: {items}", items.counted());
             self.findings.push(Finding {
                 items,
                 ..Finding::new(severity, kind, message, advice)
@@ -369,6 +369,11 @@ impl AffectedItems {
             count: 0,
             first: Vec::new(),
         }
+    }
+
+    /// Returns a text such as "2 partitions".
+    pub(super) fn counted(&self) -> String {
+        pluralize(self.count, self.noun)
     }
 
     pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {

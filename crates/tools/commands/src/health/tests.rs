@@ -125,6 +125,7 @@ fn healthy_snapshot() -> Snapshot {
             voter(3, 99, 400, 900),
         ]),
         topics: vec![topic("t", &[(ALL_NODES, ALL_NODES)])],
+        default_min_isr: 2,
         unlisted_topics: None,
         adding: Ok(AddingReplicas::new()),
         balancer: Default::default(),
@@ -481,7 +482,7 @@ fn a_dead_machine_is_one_finding_with_advice_that_can_be_followed() {
     let lines = screen::lines(&report, None, false);
     assert_eq!(
         lines[2],
-        "nodes            problem  broker 3 is down, which leaves 1 voter silent and 1 partition \
+        "nodes            problem  broker 3 is down. 1 voter is silent. 1 partition is \
          under-replicated"
     );
     assert!(!lines[3].contains("decommission"), "{lines:#?}");
@@ -872,6 +873,49 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
         checks::check_cluster(&facts).checks[7].status(),
         Status::NotApplicable
     );
+}
+
+#[test]
+fn a_dead_broker_with_offline_partitions_gets_each_advice_once() {
+    let mut facts = healthy_snapshot();
+    facts.brokers.insert(3, unreachable_broker());
+    facts.topics = vec![topic("t", &[(&[3], &[3]), (&[3], &[3])])];
+
+    let report = checks::check_cluster(&facts);
+    let finding = &report.checks[0].findings[0];
+    assert_eq!(
+        finding.message,
+        "broker 3 (connection refused) is unreachable. 2 partitions are offline: t-0, t-1"
+    );
+    assert_eq!(
+        finding.advice,
+        "check the process, the network and advertised.listeners, and stop no other node"
+    );
+}
+
+#[test]
+fn a_default_min_isr_that_is_too_high_is_one_finding_with_a_command() {
+    let mut facts = healthy_snapshot();
+    facts
+        .topics
+        .push(topic("__consumer_offsets", &[(&[2, 1, 3], &[2, 1, 3])]));
+    for topic in &mut facts.topics {
+        topic.min_isr = Ok(3);
+    }
+    let as_overrides = checks::check_cluster(&facts);
+    assert_eq!(kinds(&as_overrides), ["minIsrTooHigh", "minIsrTooHigh"]);
+
+    facts.default_min_isr = 3;
+    let report = checks::check_cluster(&facts);
+    assert_eq!(kinds(&report), ["minIsrTooHigh"]);
+    let text = screen::lines(&report, None, false).join("\n");
+    for part in [
+        "internal topics  n/a      see redundancy",
+        "2 topics would reject writes",
+        "--broker-defaults --add-config min.insync.replicas=2'",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
 }
 
 #[test]
