@@ -7,14 +7,16 @@
 #[path = "../schema_validation.rs"]
 mod schema_validation;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use ottla::broker::config::BrokerConfig;
 use ottla::broker::container;
 use ottla::connect::plugins;
 use ottla::tools::OwnCommand;
 use ottla::tools::internal::{dispatch, read_topics_file, wait_until_can_stop};
 use ottla_connect_start::{internal_topics, mirror_maker};
-use ottla_log::internal::StartCheck;
+use ottla_log::internal::{CONFIG_CHECK, StartCheck};
 use ottla_node::internal::{
     ColocatedService, check_start, child, serve_command, serve_main, service_command,
     set_stop_check,
@@ -28,7 +30,14 @@ fn main() -> ExitCode {
     set_stop_check(wait_until_can_stop);
 
     let args = std::env::args_os().collect();
+    let _ = CONFIG_CHECK.set(check_node_config);
     dispatch(args, &SERVERS, Some(check_node_start), env!("OTTLA_COMMIT"))
+}
+
+/// Parses a node's properties for `ottla cluster init`, and returns its warnings.
+fn check_node_config(properties: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
+    let config = BrokerConfig::from_properties(properties).map_err(|error| error.to_string())?;
+    Ok(config.warnings().to_vec())
 }
 
 /// Runs a node's startup checks for `ottla check --config`.

@@ -295,6 +295,9 @@ def replace(site, id):
 def add_machine(site):
     step("add kafka-4")
     site.boot(4)
+    site.ask("scp -r cluster/nodes/kafka-1 kafka-4:")
+    refusal = site.ask("! ssh -t kafka-4 sudo sh kafka-1/install 2>&1")
+    assert "this folder is for kafka-1" in refusal, refusal
     site.run("Add a machine")
     topics = json.loads(site.ask(f"kafka-topics --describe --topic {TOPIC} --output json"))
     assert any(4 in it["replicas"] for it in topics[0]["partitions"]), "node 4 has no replica"
@@ -330,9 +333,11 @@ def restore(site, load):
 
 def reset_password(site):
     step("reset admin's password")
-    (site.home / "new.properties").write_text(site.run("Reset admin's password"))
-    assert site.password("new.properties") != site.password()
-    assert "alice" in retry(lambda: site.ask("ottla users --command-config new.properties"), "admin")
+    old = site.password()
+    site.run("Reset admin's password")
+    site.ask("ottla cluster init cluster")
+    assert site.password() != old
+    assert "alice" in retry(lambda: site.ask("ottla users"), "admin's profile")
 
 
 def follow_page(suite):

@@ -83,6 +83,118 @@ fn a_second_run_renews_and_adds_and_keeps_the_identity_and_edits() {
     expect_failure(home, "cluster init c", "authority.json is missing");
 }
 
+#[test]
+fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path();
+    let read = |name: &str| fs::read_to_string(home.join("c").join(name)).expect("readable");
+    let warnings = |words: &str| {
+        let output = command(home, &format!("cluster init {words}"))
+            .output()
+            .expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    expect_failure(
+        home,
+        "cluster init a b c",
+        "the first argument is the directory",
+    );
+
+    let invalid = "cluster init c a b c --override log.retention.ms=abc";
+    expect_failure(home, invalid, "Invalid value abc");
+    assert!(!home.join("c/nodes").exists());
+    let valid = "c a b c --with all --remote /b --override connect.group.id=g \
+                 --override metrics.password=${file:/only/there:password}";
+    assert_eq!(warnings(valid), "");
+    assert!(warnings("c --override num.partitons=3").contains("did you mean 'num.partitions'"));
+
+    let said = warnings("c --override num.partitons= --override ssl.crl.location= --with sql");
+    assert!(
+        said.contains("no longer run connect") && !said.contains("run sql"),
+        "{said}"
+    );
+    assert!(said.contains("no longer set ssl.crl.location"), "{said}");
+    init(home, "c");
+    let properties = read("nodes/a/server.properties");
+    assert!(!properties.contains("ssl.crl.location") && !properties.contains("partitons"));
+}
+
+#[test]
+fn a_new_id_reaches_edited_files_and_a_removed_host_leaves_no_folder() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (home, cluster) = (dir.path(), dir.path().join("c"));
+    let read = |name: &str| fs::read_to_string(cluster.join(name)).expect("readable");
+    init(home, "c a b c d e --remote /b --data-dir /home/kafka");
+    assert!(read("nodes/a/ottla.service").contains("\nProtectHome=read-only\n"));
+
+    let edited = "nodes/a/server.properties";
+    fs::write(cluster.join(edited), read(edited) + "broker.rack=r\n").expect("written");
+    let second = init(home, "c --new-id --remove-host d");
+    assert_eq!(
+        read(edited),
+        read(&format!("{edited}.new")) + "broker.rack=r\n"
+    );
+    assert!(read(edited).contains(second["clusterId"].as_str().expect("an id")));
+
+    assert_eq!(second["nodes"][3]["nodeId"], 5);
+    assert!(!cluster.join("nodes/d").exists());
+    assert!(read("admin/client.properties").contains("=a:9092,b:9092,c:9092,e:9092\n"));
+}
+
+#[test]
+fn install_refuses_the_folder_of_another_machine() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path();
+    let data = home.join("data");
+    let hosts = "kafka-1 kafka-2.example.com kafka-3 192.0.2.3 192.0.2.30";
+    let places = format!("--data-dir {0} --config-dir {0}", data.display());
+    init(home, &format!("c {hosts} {places}"));
+
+    // The script's first change is a call of `install`, at which these stand-ins end it.
+    for (name, line) in [
+        ("id", "echo 0"),
+        ("ottla", ""),
+        ("install", "echo accepted >&2; exit 1"),
+        ("uname", "echo Kafka-2"),
+        ("ip", "echo '2: eth0 inet 192.0.2.30/24 scope global'"),
+        (
+            "getent",
+            "[ $2 = kafka-3 ] && echo '192.0.2.30 STREAM kafka-3'",
+        ),
+    ] {
+        fs::write(home.join(name), format!("#!/bin/sh\n{line}\n")).expect("written");
+        fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755)).expect("set");
+    }
+    let expect = |host: &str, options: &[&str], text: &str| {
+        let output = Command::new("/bin/sh")
+            .arg(home.join("c/nodes").join(host).join("install"))
+            .args(options)
+            .env("PATH", format!("{}:/usr/bin:/bin", home.display()))
+            .output()
+            .expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(said.contains(text), "{host}: {said}");
+    };
+
+    expect("kafka-1", &[], "this folder is for kafka-1");
+    expect("192.0.2.3", &[], "this folder is for 192.0.2.3");
+    expect("kafka-1", &["--skip-host-check"], "accepted");
+    for host in ["kafka-2.example.com", "kafka-3", "192.0.2.30"] {
+        expect(host, &[], "accepted");
+    }
+
+    // A renewal behind NAT needs no option, because the machine has the node's data.
+    let id = init(home, "c")["clusterId"].clone();
+    let meta = format!("node.id=1\ncluster.id={}\n", id.as_str().expect("an id"));
+    fs::create_dir(&data).expect("created");
+    fs::write(data.join("meta.properties"), meta).expect("written");
+    expect("kafka-1", &[], "accepted");
+    expect("kafka-3", &[], "belongs to another node");
+}
+
 /// Only Linux has more than one loopback address.
 #[cfg(target_os = "linux")]
 #[test]
@@ -134,6 +246,32 @@ fn nodes_format_themselves_and_the_first_returns_with_an_empty_disk() {
     expect_failure(home, add, "controller 2 is already a voter");
     let direct = format!("{add} --bootstrap-controller {}:9093", hosts[2]);
     expect_failure(home, &direct, "controller 2 is already a voter");
+
+    // A certificate of a CA without a revocation list needs one more setting.
+    ok(&format!("certificates company --host {}", hosts[1]));
+    let prefix = "--override listener.name.sasl_ssl.ssl";
+    let check = format!(
+        "check --config 2.properties {prefix}.keystore.location=company/server/server.pem \
+         {prefix}.truststore.location=company/server/ca.pem"
+    );
+    let findings = command(home, &check).output().expect("it runs").stdout;
+    assert!(String::from_utf8_lossy(&findings).contains("set ssl.crl.partial=true"));
+
+    // The profile works with a new password, also after a later run.
+    let password = || fs::read(home.join("c/admin/password")).expect("readable");
+    let old = password();
+    let advice = ok("cluster init c --new-password");
+    let (_, reset) = advice.trim().split_once("  ottla ").expect("a command");
+    ok(&format!("{reset} --yes"));
+    init(home, "c");
+    assert_ne!(password(), old);
+    wait_until("the new password", || {
+        command(home, "users")
+            .output()
+            .expect("it runs")
+            .status
+            .success()
+    });
 
     assert_eq!(nodes[2].end(rustix::process::Signal::TERM), Some(0));
     fs::remove_dir_all(data(1)).expect("removed");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::OnceLock;
 
 pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
@@ -122,6 +123,12 @@ pub fn is_in_use(dir: &Path) -> Result<bool, StorageError> {
 pub fn ignores_case(dir: &Path) -> bool {
     crate::storage::letter_case::is_case_insensitive(dir)
 }
+
+/// Parses a node's properties, and returns its warnings.
+pub type ConfigCheck = fn(&BTreeMap<String, String>) -> Result<Vec<String>, String>;
+
+/// The tools do not depend on the node, so an executable that has both sets this.
+pub static CONFIG_CHECK: OnceLock<ConfigCheck> = OnceLock::new();
 
 /// The result of a dry run of a node's startup, which `ottla check` prints.
 #[derive(Debug, Default)]

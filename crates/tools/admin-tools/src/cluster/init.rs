@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The CA's key and admin's password are in no node's folder.
 //! - `cluster.json` is written before the files that depend on it.
-//! - A file that the user has edited is never overwritten.
+//! - The edits of a file are never overwritten. Only a new cluster id is written into such a file.
 
 mod folders;
 mod plan;
@@ -21,11 +21,13 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_minute;
+use ottla_log::internal::CONFIG_CHECK;
 use ottla_record_tools::remote_options;
-use ottla_security::certificates::{self, Directory, Validity};
+use ottla_security::certificates::{self, ADMIN, Directory, Validity};
 use ottla_security::internal::{content_hash, lock_folder, write_folder};
 use ottla_tiered_storage::generate_private_key;
 use ottla_wire::common::escape::shell_word;
+use ottla_wire::common::properties;
 use serde_json::json;
 
 use folders::{Files, Folders};
@@ -35,7 +37,7 @@ const PLAN_FILE: &str = "cluster.json";
 const CERTIFICATES: &str = "certificates";
 const MAX_DAYS: u32 = 3650;
 
-pub(super) const FLAGS: [&str; 8] = [
+pub(super) const FLAGS: [&str; 10] = [
     "with",
     "remote",
     "remote-config",
@@ -44,9 +46,11 @@ pub(super) const FLAGS: [&str; 8] = [
     "config-dir",
     "data-dir",
     "new-id",
+    "new-password",
+    "remove-host",
 ];
 
-pub(super) fn args() -> [Arg; 8] {
+pub(super) fn args() -> [Arg; 10] {
     let [remote, remote_config] =
         remote_options::args("Bucket for tiered storage and encrypted backups (init)");
     [
@@ -83,6 +87,12 @@ pub(super) fn args() -> [Arg; 8] {
             "new-id",
             "Give the cluster a new ID, to restore it from its bucket (init)",
         ),
+        flag("new-password", "Generate a new password for admin (init)"),
+        value(
+            "remove-host",
+            "HOST",
+            "Delete the folder of a host that is only a broker (init)",
+        ),
     ]
 }
 
@@ -101,6 +111,7 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     };
     let request = Request {
         hosts,
+        removed_hosts: options.values("remove-host"),
         services: options.values("with"),
         remote: options.value("remote")?,
         config_dir: options.value("config-dir")?,
@@ -112,7 +123,8 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
 
     let _lock = dir.exists().then(|| lock_folder(dir)).transpose()?;
     let mut plan = read_plan(dir)?.map_or_else(|| Plan::new(request.data_dir), Ok)?;
-    let known_hosts = plan.hosts.len();
+    let earlier = plan.clone();
+    let known_hosts = earlier.hosts.len();
     plan.apply(request)?;
     if plan.remote.is_some() && plan.bucket_key.is_none() {
         plan.bucket_key = Some(generate_private_key()?);
@@ -126,7 +138,17 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
 
     let defaults = certificates::Request::default();
     let validity = plan.days.map_or(defaults.validity, Validity::days);
-    let edited = write_all(dir, &mut plan, validity)?;
+    let request = certificates::Request {
+        hosts: plan.nodes().map(|(_, host)| host).collect(),
+        validity,
+        ..defaults
+    };
+    let revoked = Vec::from_iter(options.has("new-password").then_some(ADMIN));
+    let issued = Directory::revoke_and_update(&dir.join(CERTIFICATES), &revoked, &request)?;
+    check_settings(session, &plan, &issued)?;
+
+    let edited = write_all(dir, &mut plan, &earlier, &issued)?;
+    warn_of_removals(session, &plan, &earlier);
     for file in &edited {
         let file = file.display();
         session.warn(format_args!(
@@ -135,8 +157,8 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     }
 
     if session.format() == Format::Json {
-        let nodes: Vec<_> = (1_usize..)
-            .zip(&plan.hosts)
+        let nodes: Vec<_> = plan
+            .nodes()
             .map(|(id, host)| {
                 json!({"nodeId": id, "host": host, "voter": id <= VOTERS, "added": id > known_hosts, "directory": node_folder(dir, host)})
             })
@@ -154,6 +176,17 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
                 "adminDirectory": dir.join("admin"),
                 "editedFiles": edited,
             }),
+        )?;
+    } else if options.has("new-password") {
+        let [password, login] = [
+            dir.join("admin/password"),
+            node_folder(dir, &plan.hosts[0]).join("client.properties"),
+        ]
+        .map(|path| shell_word(&path.to_string_lossy()));
+        writeln!(
+            session.out,
+            "Wrote the folders with a new password for admin. Set it in the cluster:\n  ottla \
+             users password admin --password-file {password} --command-config {login}"
         )?;
     } else {
         print_nodes(&mut session.out, dir, &plan, validity, known_hosts)?;
@@ -182,9 +215,61 @@ fn read_settings(
 /// The unit passes no environment variables, so a node has only the credentials in its file.
 fn lacks_bucket_credentials(plan: &Plan) -> bool {
     let needs_settings = |url: &String| !url.starts_with('/') && !url.contains("credentials=");
-    let mut keys = plan.settings.keys();
+    let mut settings = plan.settings.iter();
     plan.remote.as_ref().is_some_and(needs_settings)
-        && !keys.any(|key| key.starts_with("rsm.config.storage."))
+        && !settings.any(|(key, value)| key.starts_with("rsm.config.storage.") && !value.is_empty())
+}
+
+/// Parses the first node's properties with the node's own code.
+fn check_settings(
+    session: &mut Session,
+    plan: &Plan,
+    certificates: &Directory,
+) -> anyhow::Result<()> {
+    let Some(check) = CONFIG_CHECK.get() else {
+        return Ok(());
+    };
+
+    // Only the machines can resolve references, and each service checks its own settings.
+    let text = Folders { plan, certificates }.server_properties(1, &plan.hosts[0])?;
+    let mut settings = properties::parse(&text)?;
+    settings.retain(|key, value| {
+        let is_own = |(name, _): &(String, u16)| key.starts_with(&format!("{name}."));
+        !value.contains("${") && !plan.services.iter().any(is_own)
+    });
+
+    let warnings = match check(&settings) {
+        Ok(warnings) => warnings,
+        // The error may be that a setting with a reference is missing.
+        Err(error) if plan.settings.values().any(|value| value.contains("${")) => vec![error],
+        Err(error) => {
+            let advice = "correct it with --override KEY=VALUE, or remove it with --override KEY=";
+            return Err(Failure::new(error).advise(advice).into());
+        }
+    };
+    for warning in warnings {
+        session.warn(warning);
+    }
+    Ok(())
+}
+
+/// Names the services and properties that the nodes had before this run, and no longer get.
+fn warn_of_removals(session: &mut Session, plan: &Plan, earlier: &Plan) {
+    for service in &earlier.services {
+        if !plan.services.contains(service) {
+            session.warn(format_args!(
+                "the nodes will no longer run {}, because --with replaces the earlier list",
+                service.0
+            ));
+        }
+    }
+    for (key, value) in &plan.settings {
+        if value.is_empty() && earlier.settings.get(key) != Some(value) {
+            session.warn(format_args!(
+                "the files no longer set {key}, so its default applies"
+            ));
+        }
+    }
 }
 
 /// Returns `None` for a new directory. Fails if a run would replace a part of a cluster's identity.
@@ -225,20 +310,19 @@ fn node_folder(dir: &Path, host: &str) -> PathBuf {
     dir.join("nodes").join(host)
 }
 
-/// Renews the certificates and writes all folders. Returns the files that the user has edited.
-fn write_all(dir: &Path, plan: &mut Plan, validity: Validity) -> anyhow::Result<Vec<PathBuf>> {
-    let request = certificates::Request {
-        hosts: plan.hosts.iter().map(String::as_str).collect(),
-        validity,
-        ..Default::default()
-    };
-    let certificates = &Directory::update(&dir.join(CERTIFICATES), &request)?;
+/// Writes all folders, and deletes those of removed hosts. Returns the files that were edited.
+fn write_all(
+    dir: &Path,
+    plan: &mut Plan,
+    earlier: &Plan,
+    certificates: &Directory,
+) -> anyhow::Result<Vec<PathBuf>> {
     let folders = Folders {
         plan: &*plan,
         certificates,
     };
     let mut all: Vec<(PathBuf, Files)> = vec![(dir.join("admin"), folders.of_admin()?)];
-    for (id, host) in (1..).zip(&plan.hosts) {
+    for (id, host) in plan.nodes() {
         all.push((node_folder(dir, host), folders.of_node(id, host)?));
     }
 
@@ -247,12 +331,23 @@ fn write_all(dir: &Path, plan: &mut Plan, validity: Validity) -> anyhow::Result<
     }
     write_folder(dir, vec![(PLAN_FILE, serde_json::to_string_pretty(plan)?)])?;
 
+    for (id, host) in earlier.nodes() {
+        let folder = node_folder(dir, host);
+        if plan.hosts[id - 1].is_empty() && folder.exists() {
+            fs::remove_dir_all(&folder).with_context(|| folder.display().to_string())?;
+        }
+    }
+
     let mut edited = Vec::new();
     for (folder, files) in all {
         let mut contents = Vec::new();
         for (name, text) in files {
             let (path, beside) = (folder.join(name), format!("{name}.new"));
             if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
+                if let Ok(own) = fs::read_to_string(&path) {
+                    let renamed = own.replace(&earlier.cluster_id, &plan.cluster_id);
+                    contents.push((name.to_owned(), renamed));
+                }
                 edited.push(path);
                 contents.push((beside, text));
             } else {
@@ -278,7 +373,7 @@ fn print_nodes(
         plan.cluster_id,
         local_minute(validity.to_ms)
     )?;
-    for (id, host) in (1_usize..).zip(&plan.hosts) {
+    for (id, host) in plan.nodes() {
         let role = if id <= VOTERS {
             "broker and controller"
         } else {

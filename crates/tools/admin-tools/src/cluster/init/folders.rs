@@ -31,6 +31,7 @@ impl Folders<'_> {
     pub(super) fn of_admin(&self) -> anyhow::Result<Files> {
         Ok(vec![
             ("client.properties", self.client_properties(ADMIN)?),
+            ("password", self.password(ADMIN)?.to_owned()),
             ("metrics-password", self.plan.metrics_password.clone()),
             self.issued("ca.pem")?,
         ])
@@ -69,22 +70,23 @@ impl Folders<'_> {
     }
 
     fn client_properties(&self, user: &str) -> anyhow::Result<String> {
-        let hosts = &self.plan.hosts;
+        let mut hosts = self.plan.hosts.clone();
+        hosts.retain(|host| !host.is_empty());
         let login = self.certificates.client_properties(user);
         let mut text = format!(
             "# Connects as {user}, who may do everything.\nbootstrap.servers={}\n{}",
-            addresses("", hosts, 9092),
+            addresses("", &hosts, 9092),
             without_comments(&login.context("a password is missing")?)
         );
         for (name, port) in &self.plan.services {
-            let urls = addresses("https://", hosts, *port);
+            let urls = addresses("https://", &hosts, *port);
             let urls = Vec::from_iter(urls.split(','));
             text += &service_lines("#! ", &service_url_property(name), &urls);
         }
         Ok(text)
     }
 
-    fn server_properties(&self, id: usize, host: &str) -> anyhow::Result<String> {
+    pub(super) fn server_properties(&self, id: usize, host: &str) -> anyhow::Result<String> {
         let Plan {
             cluster_id,
             config_dir,
@@ -157,7 +159,7 @@ sasl.metadata.users.enable=true
             line.split_once('=')
                 .is_none_or(|(key, _)| !settings.contains_key(key))
         });
-        for (key, value) in settings {
+        for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
             lines.push(format!("{key}={}", escape_property(value)));
         }
         Ok(lines.join("\n") + "\n")
@@ -225,11 +227,25 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
             // With the dash, the node also starts while the bucket's directory is missing.
             writable += &format!(" -{dir}");
         }
+        // With `true`, these directories are empty for the node, even if ReadWritePaths has them.
+        let paths = format!("{writable} {}", self.plan.config_dir);
+        let is_in_home = |path: &str| {
+            let path = Path::new(path.trim_start_matches('-'));
+            ["/home", "/root", "/run/user"]
+                .iter()
+                .any(|home| path.starts_with(home))
+        };
+        let protection = if paths.split(' ').any(is_in_home) {
+            "read-only"
+        } else {
+            "true"
+        };
+
         UNIT.replace("/etc/ottla", &self.plan.config_dir)
             .replace("For=/var/lib/ottla", &format!("For={data}"))
             .replace(
-                "\nProtectHome",
-                &format!("\nReadWritePaths={writable}\nProtectHome"),
+                "\nProtectHome=true",
+                &format!("\nReadWritePaths={writable}\nProtectHome={protection}"),
             )
     }
 

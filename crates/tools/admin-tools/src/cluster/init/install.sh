@@ -1,8 +1,9 @@
 #!/bin/sh
 # Installs this folder on @HOST@, and starts the node unless it runs. Run it there as root.
 # With --restore, it first restores the node from the bucket.
+# With --skip-host-check, it installs although this machine does not have that name or address.
 set -eu
-config=@CONFIG@ data=@DATA@ remote=@REMOTE@
+host=@HOST@ config=@CONFIG@ data=@DATA@ remote=@REMOTE@
 PATH=$PATH:/usr/local/bin:/usr/sbin
 cd "$(dirname "$0")"
 
@@ -11,23 +12,49 @@ fail() {
     exit 1
 }
 
-case "$*" in
-    "") ;;
-    --restore) [ -n "$remote" ] || fail "this cluster has no bucket to restore from" ;;
-    *) fail "unexpected argument '$*'; the only option is --restore" ;;
-esac
+# Succeeds if the host is this machine's name, or resolves to one of its addresses.
+is_this_machine() {
+    case "$(uname -n | tr '[:upper:]' '[:lower:]')" in
+        "$host" | "$host".* | "${host%%.*}") return ;;
+    esac
+    own=" $({ ip -o address || hostname -I || :; } 2> /dev/null | tr '/\n' '  ') "
+    for address in "$host" $(getent ahosts "$host" 2> /dev/null | cut -d ' ' -f 1); do
+        case "$address" in 127.*.*.*) return ;; esac
+        case "$own" in *" $address "*) return ;; esac
+    done
+    return 1
+}
+
+restores='' is_right_machine=''
+for option; do
+    case "$option" in
+        --restore) restores=yes ;;
+        --skip-host-check) is_right_machine=yes ;;
+        *) fail "unexpected argument '$option'; the options are --restore and --skip-host-check" ;;
+    esac
+done
+[ -z "$restores" ] || [ -n "$remote" ] || fail "this cluster has no bucket to restore from"
 [ "$(id -u)" = 0 ] || fail "this needs root; run it with sudo"
-command -v ottla > /dev/null || fail "ottla is not installed; install its package first"
 for meta in "$data/meta.properties" "$data/metadata/meta.properties"; do
-    if [ -e "$meta" ] && [ "$(grep -cxF -e node.id=@NODE@ -e cluster.id=@CLUSTER@ "$meta")" != 2 ]; then
+    [ -e "$meta" ] || continue
+    if [ "$(grep -cxF -e node.id=@NODE@ -e cluster.id=@CLUSTER@ "$meta")" != 2 ]; then
         fail "$data belongs to another node or cluster; use that node's folder, or stop it and move the data away"
     fi
+    is_right_machine=yes
 done
+# On an empty disk, another node's folder would start a second node with that id and that vote.
+[ -n "$is_right_machine" ] || is_this_machine ||
+    fail "this folder is for $host, which is not a name or address of this machine; use this machine's folder, or add --skip-host-check if $host leads here through NAT or a load balancer"
+command -v ottla > /dev/null || fail "ottla is not installed; install its package first"
 
 id ottla > /dev/null 2>&1 || useradd --system --user-group --shell /usr/sbin/nologin ottla
 group=$(id -g ottla)
 [ -d "$config" ] || install -d -m 755 "$config"
 install -d -m 750 -o ottla -g "$group" "$data"
+as_ottla() { HOME=/ setpriv --reuid=ottla --regid="$group" --clear-groups "$@"; }
+if command -v setpriv > /dev/null && ! as_ottla test -w "$data" -a -x "$config"; then
+    fail "the user ottla cannot reach $data or $config; let it enter the directories above them (chmod o+x)"
+fi
 
 # put FILE TARGET MODE replaces a file atomically, because a running node reloads its certificate.
 put() {
@@ -58,11 +85,13 @@ for file in *.pem *.properties; do
     update "$file" "$config" 640
 done
 update ottla.service /etc/systemd/system 644
+if grep -E '^(node|format\.cluster)\.id=' "$config/server.properties" | grep -qvxF -e node.id=@NODE@ -e format.cluster.id=@CLUSTER@; then
+    fail "the edited $config/server.properties is for another node or cluster; set node.id=@NODE@ and format.cluster.id=@CLUSTER@ there"
+fi
 
-if [ $# != 0 ]; then
+if [ -n "$restores" ]; then
     cd /
-    HOME=/ setpriv --reuid=ottla --regid="$group" --clear-groups \
-        ottla restore --from "$remote" --config "$config/server.properties" --yes ||
+    as_ottla ottla restore --from "$remote" --config "$config/server.properties" --yes ||
         fail "the restore failed; if the id was used before, run 'ottla cluster init DIR --new-id' and copy the folders again"
 fi
 

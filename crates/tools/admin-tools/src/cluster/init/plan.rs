@@ -26,27 +26,32 @@ const FIXED_SETTINGS: &str = "node.id broker.id process.roles advertised.listene
                               metadata.log.dir controller.quorum.voters format.cluster.id \
                               format.initial.controllers";
 
+const FIXED_VOTERS: &str = "The first three hosts are the voters, and keep their names; if one is \
+                            mistyped and the cluster has never run, start again with a new DIR";
+
 /// The arguments of one run. What they omit stays as it is.
 #[derive(Default)]
 pub(super) struct Request<'a> {
     pub(super) hosts: &'a [String],
+    pub(super) removed_hosts: Vec<&'a str>,
     pub(super) services: Vec<&'a str>,
     pub(super) remote: Option<&'a str>,
     pub(super) config_dir: Option<&'a str>,
     pub(super) data_dir: Option<&'a str>,
     pub(super) days: Option<u32>,
-    /// An empty value removes the setting of an earlier run.
+    /// An empty value removes the property, even if it is a generated one.
     pub(super) settings: BTreeMap<String, String>,
     pub(super) wants_new_id: bool,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Plan {
     pub(super) cluster_id: String,
     /// The ids of the voters' metadata directories.
     pub(super) directory_ids: [String; VOTERS],
-    /// The hosts in the order of their node ids, which begin at 1.
+    /// The hosts in the order of their node ids, which begin at 1. A removed host is empty, so that
+    /// no other gets its id.
     pub(super) hosts: Vec<String>,
     /// The name and port of each service.
     pub(super) services: Vec<(String, u16)>,
@@ -85,6 +90,9 @@ impl Plan {
             }
             self.cluster_id = new_id();
         }
+        for host in &request.removed_hosts {
+            self.remove_host(host)?;
+        }
         self.add_hosts(request.hosts)?;
         self.choose_services(&request.services)?;
         self.choose_locations(&request)?;
@@ -104,12 +112,30 @@ impl Plan {
             }
             self.settings.insert(key, value);
         }
-        self.settings.retain(|_, value| !value.is_empty());
         Ok(())
     }
 
+    /// Returns the id and the host of each node.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (usize, &str)> {
+        let hosts = self.hosts.iter().map(String::as_str);
+        (1..).zip(hosts).filter(|(_, host)| !host.is_empty())
+    }
+
+    fn remove_host(&mut self, text: &str) -> anyhow::Result<()> {
+        let host = validate_host_name(text)?;
+        let problem = match self.hosts.iter().position(|known| *known == host) {
+            None => format!("{host} is not a host of this cluster"),
+            Some(index) if index < VOTERS => format!("{host} cannot be removed. {FIXED_VOTERS}"),
+            Some(index) => {
+                self.hosts[index].clear();
+                return Ok(());
+            }
+        };
+        Err(Usage(problem).into())
+    }
+
     fn add_hosts(&mut self, hosts: &[String]) -> anyhow::Result<()> {
-        let mut named = BTreeSet::new();
+        let (mut named, known) = (BTreeSet::new(), self.hosts.len());
         for text in hosts {
             let host = validate_host_name(text)?;
             if host.starts_with('*') || !named.insert(host.clone()) {
@@ -122,13 +148,30 @@ impl Plan {
             }
         }
 
+        // A list of known and new hosts that lacks a known one is probably a corrected mistake.
+        let added = self.hosts.len() - known;
+        if (1..named.len()).contains(&added)
+            && let Some((id, host)) = self.nodes().find(|(_, host)| !named.contains(*host))
+        {
+            let advice = if id <= VOTERS {
+                FIXED_VOTERS
+            } else {
+                "To drop it, use --remove-host"
+            };
+            return Err(Usage(format!(
+                "the list lacks {host}, which is node {id}; to add a machine, name only the new \
+                 one. {advice}"
+            ))
+            .into());
+        }
+
         let problem = if self.hosts.len() < VOTERS {
-            "a cluster needs three hosts to survive the loss of one; for a single machine, use \
-             'ottla serve --secure'"
+            "the first argument is the directory, and a new cluster needs three hosts after it: \
+             'ottla cluster init DIR HOST1 HOST2 HOST3'; for a single machine, use 'ottla serve \
+             --secure'"
         } else if self
-            .hosts
-            .iter()
-            .any(|host| is_loopback(host) != is_loopback(&self.hosts[0]))
+            .nodes()
+            .any(|(_, host)| is_loopback(host) != is_loopback(&self.hosts[0]))
         {
             "other machines cannot reach a loopback address; name each machine's own address"
         } else {
@@ -259,7 +302,7 @@ mod tests {
         assert_eq!(json(&plan), expected);
 
         let request = Request {
-            hosts: &words("kafka-4 fd00::3 kafka-1"),
+            hosts: &words("kafka-4 fd00::3 kafka-1 10.0.0.2"),
             services: vec!["none"],
             remote: Some("s3://b/p?region=r"),
             ..setting("log.retention.hours", "")
@@ -267,7 +310,7 @@ mod tests {
         plan.apply(request).expect("valid");
         expected["hosts"] = words("kafka-1 10.0.0.2 fd00::3 kafka-4").into();
         expected["services"] = serde_json::json!([]);
-        expected["settings"] = serde_json::json!({});
+        expected["settings"] = serde_json::json!({"log.retention.hours": ""});
         expected["remote"] = "s3://b/p?region=r".into();
         assert_eq!(json(&plan), expected);
 
@@ -298,6 +341,36 @@ mod tests {
             let error = first_run().apply(request).expect_err("rejected");
             assert!(error.to_string().contains(cause), "{error}");
         }
+    }
+
+    #[test]
+    fn a_corrected_host_is_not_added_beside_the_mistyped_one() {
+        let apply = |hosts: &str, removed: &[&str]| -> anyhow::Result<Vec<String>> {
+            let mut plan = first_run();
+            plan.hosts.push("kafak-4".to_owned());
+            plan.apply(Request {
+                hosts: &words(hosts),
+                removed_hosts: removed.to_vec(),
+                ..Request::default()
+            })?;
+            Ok(plan
+                .nodes()
+                .map(|(id, host)| format!("{id}={host}"))
+                .collect())
+        };
+        let error = |hosts: &str, removed: &[&str]| {
+            apply(hosts, removed).expect_err("rejected").to_string()
+        };
+
+        let all = "kafka-1 10.0.0.2 fd00::3 kafka-4";
+        assert!(
+            error("kafka-1 10.0.0.20 fd00::3", &[]).contains("lacks 10.0.0.2, which is node 2")
+        );
+        assert!(error(all, &[]).contains("use --remove-host"));
+        assert!(error("kafka-4", &["kafka-1"]).contains("cannot be removed"));
+        assert!(error("kafka-4", &["other"]).contains("is not a host of this cluster"));
+        assert_eq!(apply(all, &["Kafak-4"]).expect("valid")[3..], ["5=kafka-4"]);
+        assert_eq!(apply("kafka-1", &[]).expect("valid").len(), 4);
     }
 
     #[test]
