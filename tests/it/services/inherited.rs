@@ -219,12 +219,15 @@ fn health_waits_for_a_service_that_is_still_starting() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let servers = silent.local_addr().expect("an address");
     let address = test_support::ports::free_address().to_string();
+    let prefix = "--override=schema-registry.kafkastore";
     let _node = Process::spawn(&mut test_support::broker::command(&[
         "--ephemeral",
         "--listen",
         &address,
         "--with=schema-registry=0",
-        &format!("--override=schema-registry.kafkastore.bootstrap.servers={servers}"),
+        &format!("{prefix}.bootstrap.servers={servers}"),
+        &format!("{prefix}.socket.connection.setup.timeout.ms=600000"),
+        &format!("{prefix}.socket.connection.setup.timeout.max.ms=600000"),
     ]));
 
     test_support::wait::wait_until("health reports the start", || {
