@@ -15,12 +15,12 @@ fail() {
 # Succeeds if the host is this machine's name, or resolves to one of its addresses.
 is_this_machine() {
     case "$(uname -n | tr '[:upper:]' '[:lower:]')" in
-        "$host" | "$host".* | "${host%%.*}") return ;;
+        "$host" | "$host".* | "${host%%.*}") return 0 ;;
     esac
     own=" $({ ip -o address || hostname -I || :; } 2> /dev/null | tr '/\n' '  ') "
     for address in "$host" $(getent ahosts "$host" 2> /dev/null | cut -d ' ' -f 1); do
-        case "$address" in 127.*.*.*) return ;; esac
-        case "$own" in *" $address "*) return ;; esac
+        case "$address" in 127.*.*.*) return 0 ;; esac
+        case "$own" in *" $address "*) return 0 ;; esac
     done
     return 1
 }
