@@ -119,11 +119,11 @@ def restart(site):
 
 def upgrade(site):
     kafka = site.default()
-    identity, values = kafka.identity(), {"image": image_values(os.environ["IMAGE"])}
-    values["config"] = {"log.retention.hours": 99}
+    identity, image = kafka.identity(), os.environ["IMAGE"].replace(":local", ":next")
+    values = {"image": image_values(image), "config": {"log.retention.hours": 99}}
     replace_all_pods(kafka, kafka.load, "upgrade", lambda: kafka.upgrade(**values))
     assert kafka.identity() == identity
-    assert {pod["spec"]["containers"][0]["image"] for pod in kafka.pods().values()} == {os.environ["IMAGE"]}
+    assert {pod["spec"]["containers"][0]["image"] for pod in kafka.pods().values()} == {image}
     assert "log.retention.hours=99" in kafka.ottla("configs", "--describe", "--broker", "1", "--all")
 
     kafka.upgrade(replicas=1, fails=True)
@@ -352,7 +352,8 @@ def manifest(site):
         kafka.kubectl("apply", "-f", "-", stdin=path.read_text().replace("registry.invalid/ottla", image))
         kafka.settle()
 
-    apply(ROOT / "tests/kubernetes/kafka-0.3.0.yml", os.environ["EARLIER_IMAGE"])
+    earlier = "registry.invalid/earlier:local" if os.environ.get("EARLIER_ROOTFS") else os.environ["IMAGE"]
+    apply(ROOT / "tests/kubernetes/kafka-0.3.0.yml", earlier)
     load = Load({"bootstrap.servers": f"kafka.{kafka.name}.svc:9092"})
     # The old pods still have addresses that a DNS cache outlives, so writes may wait.
     with load.during("over 0.3.0"):

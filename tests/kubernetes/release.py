@@ -53,7 +53,7 @@ class Namespace:
     """Has a StatefulSet "kafka"."""
 
     def __init__(self):
-        self.name = f"test-{next(NUMBERS)}"
+        self.name = f"test-{os.getpid()}-{next(NUMBERS)}"
         self.dir = WORK / self.name
         self.dir.mkdir()
         run("kubectl", "create", "namespace", self.name)
@@ -156,7 +156,7 @@ class Release(Namespace):
     def __init__(self, **values):
         super().__init__()
         resources = {"requests": {"cpu": "100m", "memory": "256Mi"}, "limits": {"memory": "256Mi"}}
-        self.values = {"image": image_values(os.environ["EARLIER_IMAGE"]), "resources": resources} | values
+        self.values = {"image": image_values(os.environ["IMAGE"]), "resources": resources} | values
         self.notes, self._load = "", None
 
     def helm(self, *words, **options):
