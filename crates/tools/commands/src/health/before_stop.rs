@@ -97,6 +97,8 @@ pub(super) fn decide(mut facts: Snapshot, node: i32) -> Decision {
     report.remove_lasting_problems();
     match report.obstacle() {
         Some((kind, message)) => Decision::Wait(kind, message.to_owned()),
-        None => Decision::GiveUp("waiting does not help; 'ottla health --can-stop NODE' says why"),
+        None => Decision::GiveUp(
+            "waiting does not help: no replica or voter is spare, or a check fails",
+        ),
     }
 }
