@@ -192,6 +192,31 @@ async fn only_stored_offsets_of_assigned_partitions_are_committed() {
 }
 
 #[tokio::test]
+async fn a_record_from_before_a_reset_is_not_stored() {
+    let properties = [
+        ("enable.auto.offset.store", "false"),
+        ("enable.auto.commit", "false"),
+        ("auto.offset.reset", "earliest"),
+        ("group.id", "g"),
+    ];
+    let broker = coordinator(Vec::new(), |_| ErrorCode::None).await.start();
+    let consumer = consumer(&broker, &properties).await;
+    consumer.assign([partition()]);
+    let old = consumer.recv().await.expect("a record");
+    consumer.seek_to_beginning(&[]).expect("assigned");
+    let new = consumer.recv().await.expect("a record");
+    assert_eq!(old, new);
+
+    for (record, expected) in [(old, vec![]), (new, vec![1])] {
+        consumer
+            .store_offset_from_record(&record)
+            .expect("assigned");
+        consumer.commit_sync().await.expect("committed");
+        assert_eq!(commits(&broker), expected);
+    }
+}
+
+#[tokio::test]
 async fn stored_offsets_are_committed_without_a_poll() {
     let properties = [
         ("enable.auto.offset.store", "false"),
@@ -222,9 +247,10 @@ async fn a_rebalance_event_is_handled_when_the_next_poll_begins() {
     assert_eq!(consumer.poll_event(LONG_TIMEOUT).await, Ok(assigned));
 }
 
-/// A hook whose revocation never finishes.
+/// A hook that never finishes a revocation, and optionally never finishes handling a loss.
 #[derive(Default)]
 struct StuckHook {
+    is_stuck_on_loss: bool,
     lost: Vec<TopicPartition>,
 }
 
@@ -244,6 +270,9 @@ impl RebalanceHook for StuckHook {
         _: &Consumer,
         partitions: &[TopicPartition],
     ) -> Result<(), ConsumerError> {
+        if self.is_stuck_on_loss {
+            std::future::pending::<()>().await;
+        }
         self.lost.extend_from_slice(partitions);
         Ok(())
     }
@@ -265,6 +294,25 @@ async fn a_rebalance_completes_although_the_hook_is_always_cancelled() {
     })
     .await;
     assert_eq!(hook.lost, [partition()]);
+}
+
+#[tokio::test]
+async fn a_poll_fails_if_a_hook_that_cannot_be_skipped_is_always_cancelled() {
+    let (_broker, consumer, flag) = member(&[], |_| ErrorCode::IllegalGeneration).await;
+    let mut hook = StuckHook {
+        is_stuck_on_loss: true,
+        ..StuckHook::default()
+    };
+    let polled = consumer.poll_with_hook(Duration::ZERO, &mut hook).await;
+    assert_eq!(polled, Ok(Vec::new()));
+    flag.store(true, Ordering::SeqCst);
+
+    wait_until_async("a poll fails", async || {
+        let poll = consumer.poll_with_hook(LONG_TIMEOUT, &mut hook);
+        let polled = timeout(SHORT_WAIT, poll).await;
+        matches!(polled, Ok(Err(error)) if error.to_string().contains("use poll_event"))
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ pub(super) type RecordVisitor<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
 
 pub(crate) struct CompletedFetch {
     pub(super) partition: TopicPartition,
-    topic: Arc<str>,
+    pub(super) topic: Arc<str>,
     /// The serial number of the assignment or seek that this fetch belongs to.
     pub(super) serial: u64,
     reading: ReadOptions,

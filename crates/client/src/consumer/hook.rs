@@ -5,10 +5,15 @@
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::state::State;
 use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
+use crate::error::ApiError;
+
+const CANCELLED_HOOK: &str = "the rebalance hook never finishes, because poll_with_hook keeps \
+                              being cancelled; in a select!, use poll_event";
 
 /// The result of [`Consumer::poll_event`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +33,8 @@ pub enum ConsumerEvent {
 /// If a method fails or the poll's future is dropped, the next poll calls the method again, unless
 /// the partitions are lost by then. So a hook that wants the rebalance to continue after an error
 /// handles the error itself. If calls are dropped three times in a row and for three seconds, the
-/// consumer warns, releases the partitions that the group waits for, and reports them as lost. In a
+/// consumer warns, releases the partitions that the group waits for, and reports them as lost. The
+/// calls for assigned and lost partitions cannot be skipped, so then the poll fails too. In a
 /// `select!`, use [`Consumer::poll_event`] instead.
 ///
 /// [`Consumer::close`] and [`Consumer::unsubscribe`] call no hook: flush and commit before them.
@@ -167,13 +173,15 @@ impl Consumer {
 
             let may_run = H::DEFERS || self.shared.state().begin_hook(Instant::now());
             if !may_run {
-                tracing::warn!(
-                    ?event,
-                    "the rebalance hook never finishes, because poll_with_hook keeps being \
-                     cancelled; partitions that must be revoked count as lost. In a select!, use \
-                     poll_event"
-                );
-                continue;
+                tracing::warn!(?event, "{CANCELLED_HOOK}");
+                if matches!(event, RebalanceEvent::Revoked(_)) {
+                    continue;
+                }
+
+                // Reading without the hook could be wrong, and waiting for it would look idle.
+                let message = Some(CANCELLED_HOOK.to_owned());
+                let error = ApiError::new(ErrorCode::RebalanceInProgress, message);
+                return Err(ConsumerError::Client(error.into()).into());
             }
 
             let outcome = match &event {

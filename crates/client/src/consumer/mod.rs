@@ -605,7 +605,8 @@ impl Consumer {
     /// automatic, leaves the group unless this is a static member, and closes all connections.
     /// Takes at most `timeout`, a small part of which is reserved for leaving; [`CLOSE_TIMEOUT`] is
     /// Kafka's default. Returns an error if a commit failed; a failure to leave the group is only
-    /// logged. Closing it again does nothing; all other calls fail, including a waiting poll.
+    /// logged. Closing it again does nothing. Other calls that return a [`ConsumerError`] fail from
+    /// now on, including a waiting poll.
     pub async fn close(&self, timeout: Duration) -> Result<(), ConsumerError> {
         let timeout = timeout.min(MAX_TIMEOUT);
         let deadline = Instant::now() + timeout;

@@ -7,6 +7,7 @@
 //! Source: `SubscriptionState`, `FetchBuffer`, `FetchCollector`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_wire::common::pattern::Pattern;
@@ -116,6 +117,9 @@ pub(super) struct PartitionState {
     pub(super) stored: Option<OffsetAndMetadata>,
     /// The stored or committed offset. Storing a lower one would move the group back.
     pub(super) min_stored_offset: i64,
+    /// The topic name that all records share until the position is discarded. Its address tells
+    /// them from the records of an earlier assignment, topic or cluster, with the same offsets.
+    pub(super) record_topic: Option<Arc<str>>,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
     pub(super) retry_timer: RetryTimer,
@@ -149,6 +153,7 @@ impl PartitionState {
             is_error_new: false,
             stored: None,
             min_stored_offset: 0,
+            record_topic: None,
             retry_at: None,
             failures: 0,
             retry_timer: RetryTimer::default(),
@@ -538,6 +543,7 @@ impl State {
             // After a seek back, the records from the new position on have to be processed again.
             stored: assigned.stored.take().filter(|it| it.offset <= offset),
             min_stored_offset: assigned.min_stored_offset.min(offset).max(0),
+            record_topic: assigned.record_topic.take().filter(|_| offset >= 0),
             paused: assigned.paused,
             revoking: assigned.revoking,
             hook_state: assigned.hook_state,
@@ -552,11 +558,12 @@ impl State {
     }
 
     /// Adds a response to the buffer, and moves the partition's fetch offset past it.
-    pub(super) fn push(&mut self, fetched: CompletedFetch) {
+    pub(super) fn push(&mut self, mut fetched: CompletedFetch) {
         let Some(end) = fetched.end() else { return };
         if let Some(assigned) = self.current(&fetched.partition, fetched.serial) {
             assigned.fetch_offset = end.max(assigned.fetch_offset);
             assigned.buffered += 1;
+            fetched.topic = Arc::clone(assigned.record_topic.get_or_insert(fetched.topic));
             self.buffer.push_back(fetched);
         }
     }

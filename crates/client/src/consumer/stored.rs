@@ -1,5 +1,7 @@
 //! Lets the caller choose the offsets that commits send, as librdkafka's offset store does.
 
+use std::sync::Arc;
+
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata};
@@ -18,12 +20,30 @@ impl Consumer {
         partition: &TopicPartition,
         next: impl Into<OffsetAndMetadata>,
     ) -> Result<(), ConsumerError> {
+        self.store(partition, next.into(), None)
+    }
+
+    /// As [`Consumer::store_offset`], with the offset after a record that this consumer returned.
+    /// All earlier records of its partition must be processed too. Also ignores a record from
+    /// before the partition was assigned again or reset, or its topic or cluster was recreated.
+    pub fn store_offset_from_record(&self, record: &ConsumerRecord) -> Result<(), ConsumerError> {
+        let mut next = OffsetAndMetadata::from(record.offset.saturating_add(1));
+        next.leader_epoch = record.leader_epoch;
+        let partition = TopicPartition::new(&*record.topic, record.partition);
+        self.store(&partition, next, Some(record))
+    }
+
+    fn store(
+        &self,
+        partition: &TopicPartition,
+        next: OffsetAndMetadata,
+        record: Option<&ConsumerRecord>,
+    ) -> Result<(), ConsumerError> {
         const KEY: &str = "enable.auto.offset.store";
         if !self.shared.settings.commits_stored_offsets {
             return Err(ConfigError::rule(KEY, format!("store_offset needs {KEY}=false")).into());
         }
 
-        let next = next.into();
         let mut state = self.shared.state();
         state.check_usable()?;
         state.should_explain_store = false;
@@ -31,18 +51,14 @@ impl Consumer {
             .partition_mut(partition)
             .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
 
+        let is_current = record.is_none_or(|record| {
+            let topic = assigned.record_topic.as_ref();
+            topic.is_some_and(|topic| Arc::ptr_eq(topic, &record.topic))
+        });
         // An unknown position is -1, so it accepts no offset.
-        if (assigned.min_stored_offset..=assigned.offset).contains(&next.offset) {
+        if is_current && (assigned.min_stored_offset..=assigned.offset).contains(&next.offset) {
             assigned.store(next);
         }
         Ok(())
-    }
-
-    /// Calls [`Consumer::store_offset`] with the offset after this record. All earlier records of
-    /// its partition must be processed too.
-    pub fn store_offset_from_record(&self, record: &ConsumerRecord) -> Result<(), ConsumerError> {
-        let mut next = OffsetAndMetadata::from(record.offset.saturating_add(1));
-        next.leader_epoch = record.leader_epoch;
-        self.store_offset(&TopicPartition::new(&*record.topic, record.partition), next)
     }
 }
