@@ -38,7 +38,7 @@ pub struct OutageLog {
 impl OutageLog {
     /// Notes a failed attempt. `warning` names the node and the cause.
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
-        self.log_failure(format!("{host}:{port}"), warning);
+        self.log_failure(format!("{host}:{port}"), warning, Duration::ZERO);
     }
 
     pub fn succeeded(&self, (host, port): (&str, u16)) {
@@ -67,18 +67,37 @@ impl OutageLog {
             .send_if_modified(|lost| lost.remove(server).is_some());
     }
 
-    pub(crate) fn log_connect_failure(&self, server: &str, failures: &[ConnectFailure]) {
-        let warning = format!("the client cannot reach {server}: {}", reason(failures));
-        self.log_failure(server.to_owned(), warning);
+    /// Forgets the brokers of a cluster that was replaced, because they will not return.
+    pub(crate) fn forget_brokers(&self) {
+        self.reachability.forget_brokers();
+        self.lost.send_replace(LostBrokers::new());
     }
 
-    fn log_failure(&self, server: String, warning: String) {
+    pub(crate) fn log_connect_failure(&self, server: &str, failures: &[ConnectFailure]) {
+        // Another cluster after an outage is usually a recreated one, which has its own warning.
+        let was_logged = |outage: &Outage| !outage.logged.is_empty();
+        if failures.iter().any(ConnectFailure::is_wrong_cluster)
+            && self.outages.lock().get(server).is_some_and(was_logged)
+        {
+            return;
+        }
+
+        // An attempt that timed out has already lasted for a while.
+        let waited = failures.iter().find_map(|failure| match failure.error {
+            ConnectError::TimedOut(waited) => Some(waited),
+            _ => None,
+        });
+        let warning = format!("the client cannot reach {server}: {}", reason(failures));
+        self.log_failure(server.to_owned(), warning, waited.unwrap_or_default());
+    }
+
+    fn log_failure(&self, server: String, warning: String, waited: Duration) {
         let mut all = self.outages.lock();
         let outage = all.entry(server).or_insert_with(|| Outage {
             since: Instant::now(),
             logged: BTreeSet::new(),
         });
-        let is_new = outage.since.elapsed() >= MIN_LOGGED_OUTAGE
+        let is_new = outage.since.elapsed().max(waited) >= MIN_LOGGED_OUTAGE
             && outage.logged.len() < MAX_LOGGED_CAUSES
             && outage.logged.insert(warning.clone());
         drop(all);

@@ -234,9 +234,9 @@ impl Pool {
         port: u16,
         check: impl FnOnce(Connection, Duration) -> F,
     ) -> Result<Connection, ConnectFailures> {
-        let attempts = self.attempts(broker, use_);
+        let of_slot = self.attempts(broker, use_);
         // Hold the lock while connecting, so that concurrent callers share one attempt.
-        let mut attempts = attempts.lock().await;
+        let mut attempts = of_slot.lock().await;
         if let Some(connection) = self.open(broker, use_, host, port.into()) {
             return Ok(connection);
         }
@@ -285,8 +285,11 @@ impl Pool {
                         .or_default()
                         .timed_out_at = Some(Instant::now());
                 }
-                self.outages
-                    .broker_lost(&format_address(&server), &failures.failures);
+                // If the pool was closed meanwhile, the broker may belong to a replaced cluster.
+                if Arc::ptr_eq(&of_slot, &self.attempts(broker, use_)) {
+                    self.outages
+                        .broker_lost(&format_address(&server), &failures.failures);
+                }
                 Err(failures)
             }
         }

@@ -58,6 +58,12 @@ impl Reachability {
         state.failed.clear();
     }
 
+    pub(crate) fn forget_brokers(&self) {
+        let mut state = self.0.lock();
+        state.reached.clear();
+        state.failed.clear();
+    }
+
     pub(crate) fn reached(&self, server: &str) {
         let mut state = self.0.lock();
         state.failed.remove(server);

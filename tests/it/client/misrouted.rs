@@ -401,6 +401,10 @@ async fn the_client_follows_a_recreated_cluster_at_any_bootstrap_server() {
 
     redirect(&proxy, &cluster, None).await;
     assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("new"));
+    assert!(
+        cluster.lost_brokers().borrow().is_empty(),
+        "the old cluster's broker is forgotten"
+    );
 }
 
 #[tokio::test]

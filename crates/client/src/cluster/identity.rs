@@ -308,12 +308,7 @@ impl Cluster {
 }
 
 pub(super) fn has_wrong_cluster(failures: &[ConnectFailure]) -> bool {
-    failures.iter().any(|failure| {
-        matches!(
-            failure.error,
-            ConnectError::Disconnected(Disconnect::WrongCluster { .. })
-        )
-    })
+    failures.iter().any(ConnectFailure::is_wrong_cluster)
 }
 
 /// Asks a broker or a controller for its cluster's id and nodes. The result is empty if the node is

@@ -447,6 +447,7 @@ impl Cluster {
         let is_first = self.replace(|metadata| {
             (metadata.cluster_id.as_deref() == Some(old_id)).then(|| {
                 self.inner.pool.close();
+                self.inner.pool.outages.forget_brokers();
                 self.inner.coordinators.lock().clear();
                 *self.inner.features.lock() = (-1, HashMap::new());
                 metadata.replaced_by(new_id)

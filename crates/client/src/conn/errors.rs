@@ -173,6 +173,15 @@ pub struct ConnectFailure {
     pub error: ConnectError,
 }
 
+impl ConnectFailure {
+    pub(crate) fn is_wrong_cluster(&self) -> bool {
+        matches!(
+            self.error,
+            ConnectError::Disconnected(Disconnect::WrongCluster { .. })
+        )
+    }
+}
+
 impl fmt::Display for ConnectFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let port = self

@@ -60,6 +60,9 @@ use super::retry::Backoff;
 use sender::{Sender, SenderConfig};
 use transactions::{ClusterTxnVersion, Completion, Transactions};
 
+/// Lets a metadata request that ends at a send's deadline report why it has failed.
+const TIME_TO_REPORT_CAUSE: Duration = Duration::from_millis(50);
+
 /// A record to send. The producer copies its bytes into the batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProducerRecord<'a> {
@@ -403,8 +406,9 @@ impl Producer {
     ) -> Result<(), ClientError> {
         let name = record.topic;
         let needed = usize::try_from(record.partition.unwrap_or(0)).map_or(usize::MAX, |at| at + 1);
-        let waiting = self.cluster.wait_for_topic(name, self.auto_create, needed);
-        let found = timeout_at(deadline, waiting).await;
+        let cluster = self.cluster.until(deadline);
+        let waiting = cluster.wait_for_topic(name, self.auto_create, needed);
+        let found = timeout_at(deadline + TIME_TO_REPORT_CAUSE, waiting).await;
         let metadata = self.cluster.metadata();
 
         let cause = match found {

@@ -128,7 +128,10 @@ fn notices(
     let lost = now
         .iter()
         .filter(|(server, _)| !reported.contains_key(*server));
-    let back = reported.keys().filter(|server| !now.contains_key(*server));
+    // The brokers of a replaced cluster are no longer lost, but they are not back either.
+    let back = reported
+        .keys()
+        .filter(|server| !now.contains_key(*server) && was_reached(server));
     let lost = lost.map(|(server, reason)| {
         format!(
             "{} {server}: {reason}; trying again",
@@ -162,8 +165,9 @@ mod tests {
             ["lost a:1: connection refused; trying again"]
         );
         assert_eq!(notices(&a, &a, |_| true), &[] as &[String]);
+        assert_eq!(notices(&a, &none, |_| false), &[] as &[String]);
         assert_eq!(
-            notices(&a, &b, |_| false),
+            notices(&a, &b, |server| server == "a:1"),
             [
                 "cannot reach b:2: connection refused; trying again",
                 "a:1 is back"

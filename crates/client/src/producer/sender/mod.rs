@@ -267,6 +267,7 @@ impl Sender {
         self.tasks = JoinSet::new();
         self.refreshing = false;
         self.needs_epoch_bump.clear();
+        *self.shared.last_error.lock() = None;
         if !matches!(self.producer_id, ProducerIdState::NotWanted) {
             self.producer_id = ProducerIdState::Wanted {
                 after: None,

@@ -358,10 +358,17 @@ impl Sender {
     }
 
     fn expiry_error(&self, batch: &Batch) -> ClientError {
-        let cause = self
-            .shared
-            .last_error()
-            .map_or(String::new(), |error| format!(" ({error})"));
+        let partition = &batch.topic_partition;
+        let cause = match (
+            self.metadata.topic(&partition.topic),
+            self.shared.last_error(),
+        ) {
+            (Some(topic), _) if topic.partition(partition.partition).is_none() => {
+                " (the topic was recreated without this partition)".to_owned()
+            }
+            (_, Some(error)) => format!(" ({error})"),
+            (_, None) => String::new(),
+        };
         let message = format!(
             "Expiring {} record(s) for {}:{} ms has passed since batch creation{cause}",
             batch.record_count,
