@@ -332,6 +332,40 @@ async fn a_lost_broker_is_reported_until_it_returns() {
 }
 
 #[tokio::test]
+async fn a_lost_broker_is_found_when_it_returns_to_the_metadata() {
+    let (bound, proxy) = (FakeBrokerBuilder::new().await, Proxy::start().await);
+    let brokers = [(1, bound.port()), (2, i32::from(proxy.address.port()))];
+    let listed = Arc::new(Mutex::new(2));
+    let count = Arc::clone(&listed);
+    let broker = bound
+        .on::<MetadataRequest>(move |request, _| {
+            let count: usize = *count.lock().expect("no panic");
+            metadata_for(&request, metadata(&brokers[..count], &[], 0))
+        })
+        .start();
+    let cluster = connect(&broker.servers()).await.expect("connects");
+    cluster
+        .connection(2, Use::General)
+        .await
+        .expect_err("it is down");
+
+    *listed.lock().expect("no panic") = 1;
+    let mut lost = cluster.lost_brokers();
+    cluster
+        .refresh(Topics::None, AutoCreate::Never)
+        .await
+        .expect("refreshed");
+    assert_eq!(lost.borrow().len(), 1);
+
+    // The client has no other reason to connect to the broker.
+    proxy.forward_to(broker.address);
+    *listed.lock().expect("no panic") = 2;
+    lost.wait_for(|lost| lost.is_empty())
+        .await
+        .expect("the client lives");
+}
+
+#[tokio::test]
 async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();

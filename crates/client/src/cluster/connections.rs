@@ -9,8 +9,8 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::identity::has_wrong_cluster;
 use super::{AutoCreate, Cluster, Inner, Topics};
@@ -26,6 +26,9 @@ use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt must run at least this long before a timeout counts as an outage.
 const MIN_WAIT_TO_PROVE_OUTAGE: Duration = Duration::from_millis(900);
+
+/// How often to look for a lost broker that is missing from the metadata.
+const LOST_BROKER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const PLANNED_ON_OLD_CLUSTER: &str = "this change was meant for a cluster that another one has \
                                       replaced; repeat it if it applies to the new cluster";
@@ -316,7 +319,12 @@ impl Cluster {
     /// reconnecting to them in the background.
     pub fn lost_brokers(&self) -> watch::Receiver<LostBrokers> {
         if !self.inner.is_reconnecting.swap(true, Ordering::Relaxed) {
-            tokio::spawn(reconnect_loop(Arc::downgrade(&self.inner)));
+            let pool = &self.inner.pool;
+            tokio::spawn(reconnect_loop(
+                Arc::downgrade(&self.inner),
+                Arc::clone(&pool.broken),
+                pool.outages.lost.subscribe(),
+            ));
         }
         self.inner.pool.outages.lost.subscribe()
     }
@@ -354,15 +362,23 @@ fn proves_outage(failure: &ConnectFailure) -> bool {
     !matches!(failure.error, ConnectError::TimedOut(waited) if waited < MIN_WAIT_TO_PROVE_OUTAGE)
 }
 
-/// Reconnects whenever a connection is lost.
+/// Reconnects whenever a connection is lost. A fenced broker leaves the metadata and may lead
+/// nothing when it returns, so lost brokers are also checked regularly.
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
-async fn reconnect_loop(inner: Weak<Inner>) {
-    let Some(broken) = inner.upgrade().map(|inner| Arc::clone(&inner.pool.broken)) else {
-        return;
-    };
+async fn reconnect_loop(
+    inner: Weak<Inner>,
+    broken: Arc<Notify>,
+    lost: watch::Receiver<LostBrokers>,
+) {
     loop {
-        broken.notified().await;
+        let is_broken = timeout(LOST_BROKER_CHECK_INTERVAL, broken.notified())
+            .await
+            .is_ok();
+        if !is_broken && lost.borrow().is_empty() {
+            continue;
+        }
+
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
