@@ -26,6 +26,11 @@ const MAX_JOBS: usize = 100;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    // The clients log outages, rebalances and unknown properties.
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
+
     let (mut terminate, mut interrupt) = (
         signal(SignalKind::terminate())?,
         signal(SignalKind::interrupt())?,
