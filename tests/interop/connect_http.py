@@ -133,7 +133,7 @@ def server_errors(rig):
     keys["reporter.result.topic.value.format"] = "string"
     rig.worker.run("odd", config("odd", server.url, keys, dead_letters("odd")))
     rig.expect_committed("odd", 2)
-    rig.produce("odd", [(None, value) for value in ("BAD too", "b", "c")])
+    rig.produce("odd", [(None, value) for value in ("b", "BAD too", "c")])
     rig.expect_committed("odd", 5)
     assert rig.consume("odd-dead", 2) == ["BAD", "BAD too"]
     assert rig.consume("odd-result", 3) == ["a!", "b!", "c!"]
@@ -146,6 +146,20 @@ def server_errors(rig):
     rig.expect_failure("odd", "without a dead letter queue")
     rig.expect_committed("odd", 8)
     server.stop()
+
+
+def long_outage(rig):
+    """A proxy whose backend stays down makes no more dead letters at each restart."""
+    values = [str(number) for number in range(10)]
+    rig.produce("down", [(None, value) for value in values])
+    # Four records get two attempts each, and then two restarted tasks.
+    is_down = iter([False] + [True] * 12 + [False] * 10)
+    with receiver(lambda _: next(is_down) and Response(502)) as (server, got):
+        keys = {"max.retries": "1"}
+        rig.worker.put("down", config("down", server.url, keys, dead_letters("down")))
+        rig.expect_committed("down", len(values))
+        assert bodies(got)() == ["0", *values[4:]], bodies(got)()
+        assert rig.consume("down-dead", 3) == values[1:4]
 
 
 def partial_recovery(rig):
@@ -338,6 +352,7 @@ def connect_http(suite: Suite) -> None:
         bad_records,
         restarts,
         server_errors,
+        long_outage,
         partial_recovery,
         slow_server,
         slow_server_and_a_strict_worker,

@@ -88,6 +88,7 @@ impl SinkConnector for HttpSink {
             Box::new(Endpoint {
                 settings,
                 context: context.clone(),
+                has_succeeded: false,
             }),
             batches,
             context,
@@ -98,6 +99,7 @@ impl SinkConnector for HttpSink {
 struct Endpoint {
     settings: Settings,
     context: Context,
+    has_succeeded: bool,
 }
 
 impl Endpoint {
@@ -230,6 +232,7 @@ impl BatchDestination for Endpoint {
         let status = reply.status.as_u16();
         // A retried DELETE finds the resource already gone.
         if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
+            self.has_succeeded = true;
             return Ok(reply.body);
         }
         let listed = self.settings.retried_statuses.as_ref();
@@ -241,7 +244,14 @@ impl BatchDestination for Endpoint {
             retry_after: reply.retry_after(),
             ..self.error(&reply).into()
         };
-        if failure.cause == Cause::Server && !matches!(status, 0..=401 | 407 | 408 | 429 | 503..) {
+        let may_be_of_record = match status {
+            0..=401 | 407 | 408 | 429 | 503.. => false,
+            // These usually mean an outage or a wrong config, which must not make more dead letters
+            // at each restart.
+            403 | 404 | 502 => self.has_succeeded,
+            _ => true,
+        };
+        if failure.cause == Cause::Server && may_be_of_record {
             failure.cause = Cause::Unknown;
         }
         Err(failure)
