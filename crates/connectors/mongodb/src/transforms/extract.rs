@@ -301,10 +301,11 @@ impl Transformation for ExtractNewDocumentState {
             return Ok(self.keeps_tombstones.then_some(record));
         };
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");
-        // The delete that follows supersedes an update that has no document.
+        // The delete or tombstone that follows supersedes an update that has no document.
         let is_superseded = record.headers.iter().any(|it| it.key == DOCUMENT_GONE);
         let drops_deletes = self.deletes == DeleteMode::Drop;
-        if is_delete && drops_deletes || is_superseded && !drops_deletes {
+        let passes_deletion = !drops_deletes || self.keeps_tombstones;
+        if is_delete && drops_deletes || is_superseded && passes_deletion {
             return Ok(None);
         }
         for found in self

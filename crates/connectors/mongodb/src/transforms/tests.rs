@@ -215,10 +215,14 @@ fn only_a_whole_document_is_marked_as_one() {
 
 #[test]
 fn an_update_of_a_deleted_document_is_dropped_unless_the_delete_is() {
-    for (mode, is_kept) in [("tombstone", false), ("drop", true)] {
+    for (setting, is_kept) in [
+        (("delete.tombstone.handling.mode", "tombstone"), false),
+        (("drop.tombstones", "false"), false),
+        (("delete.tombstone.handling.mode", "drop"), true),
+    ] {
         let mut update = event("u", None);
         update.headers.push(flag(DOCUMENT_GONE));
-        let mut extract = transform(EXTRACT, &[("delete.tombstone.handling.mode", mode)]);
+        let mut extract = transform(EXTRACT, &[setting]);
         assert_eq!(extract.apply(update, None).unwrap().is_some(), is_kept);
     }
 }
