@@ -256,6 +256,22 @@ def own_cascade(rig: Rig) -> None:
         assert rig.sql(f"SELECT home FROM {mode}_rooms") == left
 
 
+def own_keys(rig: Rig) -> None:
+    """A foreign key to a table that the sink does not write is never bypassed in silence."""
+    rig.sql(
+        "CREATE TABLE lands (id int PRIMARY KEY); INSERT INTO lands VALUES (1);"
+        "CREATE TABLE towns (id int PRIMARY KEY); INSERT INTO towns VALUES (1);"
+        "CREATE TABLE mayors (town int, FOREIGN KEY (town) REFERENCES towns (id));"
+        "INSERT INTO mayors VALUES (1); CREATE TABLE roads (id int PRIMARY KEY, town int, land int,"
+        "FOREIGN KEY (town) REFERENCES towns (id) ON DELETE CASCADE,"
+        "FOREIGN KEY (land) REFERENCES lands (id))"
+    )
+    rig.produce("towns", [event("d", "towns", ("id", INT, 1))])
+    rig.produce("roads", [event("c", "roads", ("id", INT, 1), ("land", INT, 9))])
+    rig.worker.run("towns", whole(rig, "towns,roads", COPIES))
+    expect_ledger(rig, "towns", *((it, None, "skipped-rule") for it in ("towns", "roads")))
+
+
 def mysql_cascade(rig: Rig) -> None:
     """The binlog lacks a cascade's changes, so the sink asks even though it writes the child."""
     rows = "INSERT INTO users (id) VALUES (1), (2); INSERT INTO orders VALUES (1, 1, 1), (2, 2, 1);"
@@ -464,7 +480,7 @@ def pooler(rig: Rig) -> None:
 
 
 COMMON: list[Callable[[Rig], None]] = [unique_values, migrations, key_collation, inexact_values]
-COMMON += [own_cascade, documents]
+COMMON += [own_cascade, own_keys, documents]
 TESTS = {
     "postgres": [*COMMON, own_triggers, unprivileged_user, postgis, pooler, dumped_schema],
     "mariadb": [*COMMON, mysql_cascade, wide_key],

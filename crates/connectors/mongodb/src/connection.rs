@@ -41,7 +41,7 @@ pub(crate) fn simple_name(class: &str) -> &str {
 /// URI options that tune Java's driver and change no record. The Rust driver rejects them.
 const IGNORED_OPTIONS: &str = "compressors maxLifeTimeMS socketTimeoutMS timeoutMS \
     serverSelectionTryOnce socketCheckIntervalMS uuidRepresentation waitQueueMultiple \
-    waitQueueTimeoutMS zlibCompressionLevel";
+    safe streamType waitQueueTimeoutMS zlibCompressionLevel";
 
 /// Splits a URI into its start, the options for the driver, and the ignored options.
 fn split_options(uri: &str) -> (&str, Vec<&str>, Vec<&str>) {

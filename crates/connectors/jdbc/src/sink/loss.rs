@@ -78,10 +78,10 @@ impl Loss {
             ),
             Loss::SkippedRule => (
                 "skipped-rule",
-                "a row could be written only as a replica, so the table's triggers, or a foreign \
-                 key that refers to it, did not act",
-                "set replica.mode=always if the source has the same rules; otherwise apply them by \
-                 hand, and keep a trigger on with ALTER TABLE and ENABLE ALWAYS TRIGGER"
+                "a row was written as a replica, without the table's triggers or a foreign key to \
+                 a table that the sink does not write",
+                "set replica.mode=always if those come from the source; otherwise check them by \
+                 hand, and set replica.mode=cascade, or run ALTER TABLE with ENABLE ALWAYS TRIGGER"
                     .to_owned(),
             ),
             Loss::NegativeUnsigned => (

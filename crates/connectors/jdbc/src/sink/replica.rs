@@ -100,16 +100,9 @@ impl Replica {
         if is_forced {
             rules.are_off = has_keys || flags != 0;
         } else if has_keys {
-            let events = if is_delete {
-                ON_DELETE
-            } else {
-                ON_INSERT | ON_UPDATE
-            };
-            rules.skipped = flags & events;
-            if is_delete {
-                self.check_delete(connection, id, change, &mut rules, settings, context)
-                    .await?;
-            } else if flags & OVERWRITES != 0
+            rules.skipped = flags & events(is_delete);
+            if !is_delete
+                && flags & OVERWRITES != 0
                 && is_granted
                 && change.has_all_columns(table, settings)
             {
@@ -120,6 +113,11 @@ impl Replica {
                     ));
                 }
                 rules.are_off = true;
+            }
+            if is_delete || is_granted && (rules.are_off || self.bypass != Bypass::None) {
+                let write = (change, is_delete);
+                self.check_keys(connection, id, write, &mut rules, settings, context)
+                    .await?;
             }
             rules.are_off |= self.bypass == Bypass::All
                 || self.bypass == Bypass::IfHarmless && is_granted && rules.skipped == 0;
@@ -156,47 +154,47 @@ impl Replica {
         Ok(rules)
     }
 
-    /// Turns a cascade off if the source's own events will change the child rows. Fails if only the
-    /// user can tell whether it should act.
-    async fn check_delete(
+    /// Turns a cascade off if the source's own events will change the child rows, and notes the
+    /// keys to tables that no event will repair. Fails if only the user can decide on a cascade.
+    async fn check_keys(
         &mut self,
         connection: &mut Connection,
         id: &TableId,
-        change: &Change<'_>,
+        (change, is_delete): (&Change<'_>, bool),
         rules: &mut Rules,
         settings: &Settings,
         context: &Context,
     ) -> Result<()> {
-        for child in children(connection, id, settings.dialect).await? {
-            if child.cascades && settings.replica_mode == ReplicaMode::Cascade {
+        for other in related(connection, id, is_delete, settings.dialect).await? {
+            if other.cascades && settings.replica_mode == ReplicaMode::Cascade {
                 rules.skipped |= ON_DELETE;
                 continue;
-            } else if !child.cascades && self.bypass == Bypass::None {
+            } else if !other.cascades && !rules.are_off && self.bypass == Bypass::None {
                 continue;
             }
 
-            let name = child.id.name().to_lowercase();
-            if !child.is_itself && !self.subscribed.contains(&name) {
+            let name = other.id.name().to_lowercase();
+            if !other.is_itself && !self.subscribed.contains(&name) {
                 self.subscribed = subscribed_tables(settings, context).await?;
             }
-            let is_written = child.is_itself || self.subscribed.contains(&name);
-            let cause = match (is_written, child.cascades) {
+            let is_written = other.is_itself || self.subscribed.contains(&name);
+            let cause = match (is_written, other.cascades) {
                 (true, true) if change.is_from_mysql => "whose changes MySQL's binlog lacks",
                 (true, _) => {
-                    rules.are_off |= child.cascades;
+                    rules.are_off |= other.cascades;
                     continue;
                 }
-                _ if !has_rows(connection, &child.id, settings.dialect).await? => continue,
+                _ if !has_rows(connection, &other.id, settings.dialect).await? => continue,
                 (false, true) => "which this sink does not seem to write",
                 (false, false) => {
-                    rules.skipped |= ON_DELETE;
+                    rules.skipped |= events(is_delete);
                     continue;
                 }
             };
             return Err(ConnectError::failed(format!(
                 "a delete would cascade to {}, {cause}; set replica.mode=cascade to let it, always \
                  to keep those rows, or never to enforce every foreign key",
-                child.id
+                other.id
             )));
         }
         Ok(())
@@ -213,7 +211,7 @@ impl Replica {
         if self.privilege == Some(Privilege::AlreadyOff) || rules.is_some_and(|it| it.are_off) {
             return Ok(false);
         }
-        let children = children(connection, id, dialect).await?;
+        let children = related(connection, id, true, dialect).await?;
         Ok(children.iter().any(|it| it.cascades && !it.is_itself))
     }
 }
@@ -224,36 +222,63 @@ pub(super) fn violates_foreign_key(error: &ConnectError) -> bool {
     error.kind() != ErrorKind::Retriable && signs.iter().any(|sign| message.contains(sign))
 }
 
-/// A table with a foreign key to the one that is written.
-struct Child {
+fn events(is_delete: bool) -> u8 {
+    if is_delete {
+        ON_DELETE
+    } else {
+        ON_INSERT | ON_UPDATE
+    }
+}
+
+/// The table at the other end of a foreign key.
+struct Related {
     id: TableId,
-    /// Whether a delete of the parent deletes or changes its rows.
+    /// Whether it is a child whose rows a delete of the parent deletes or changes.
     cascades: bool,
     is_itself: bool,
 }
 
-async fn children(
+/// Lists a table's children for a delete, with the cascading ones first, and otherwise its parents.
+/// SQLite has only the children, because its keys are never turned off.
+async fn related(
     connection: &mut Connection,
     id: &TableId,
+    is_delete: bool,
     dialect: Dialect,
-) -> Result<Vec<Child>> {
+) -> Result<Vec<Related>> {
     let name = dialect.string(id.name());
     // Each row has a digit for `cascades`, one for `is_itself`, and the quoted name.
     let query = match dialect {
-        Dialect::Postgres => format!(
-            "SELECT concat((confdeltype IN ('c', 'n', 'd'))::int, (conrelid = confrelid)::int,
-                 coalesce(pg_partition_root(conrelid), conrelid::regclass))
-             FROM pg_constraint WHERE confrelid = ANY ({})",
-            with_partitions(id)
-        ),
-        Dialect::Mysql => format!(
-            "SELECT CONCAT(delete_rule NOT IN ('RESTRICT', 'NO ACTION'),
-                 constraint_schema = unique_constraint_schema AND table_name = referenced_table_name,
-                 '`', REPLACE(constraint_schema, '`', '``'), '`.`', REPLACE(table_name, '`', '``'), '`')
-             FROM information_schema.referential_constraints
-             WHERE unique_constraint_schema = {} AND referenced_table_name = {name}",
-            mysql_database(id)
-        ),
+        Dialect::Postgres => {
+            let (own, other) = match is_delete {
+                true => ("confrelid", "conrelid"),
+                false => ("conrelid", "confrelid"),
+            };
+            format!(
+                "SELECT concat(({is_delete} AND confdeltype IN ('c', 'n', 'd'))::int, (conrelid = confrelid)::int,
+                     coalesce(pg_partition_root({other}), {other}::regclass))
+                 FROM pg_constraint WHERE contype = 'f' AND {own} = ANY ({}) ORDER BY 1 DESC",
+                with_partitions(id)
+            )
+        }
+        Dialect::Mysql => {
+            let (own, other) = match is_delete {
+                true => (("unique_", "referenced_"), ("", "")),
+                false => (("", ""), ("unique_", "referenced_")),
+            };
+            format!(
+                "SELECT CONCAT({is_delete} AND delete_rule NOT IN ('RESTRICT', 'NO ACTION'),
+                     constraint_schema = unique_constraint_schema AND table_name = referenced_table_name,
+                     '`', REPLACE({}constraint_schema, '`', '``'), '`.`', REPLACE({}table_name, '`', '``'), '`')
+                 FROM information_schema.referential_constraints
+                 WHERE {}constraint_schema = {} AND {}table_name = {name} ORDER BY 1 DESC",
+                other.0,
+                other.1,
+                own.0,
+                mysql_database(id),
+                own.1
+            )
+        }
         Dialect::Sqlite => format!(
             "SELECT (k.on_delete NOT IN ('RESTRICT', 'NO ACTION')) || (t.name = {name} COLLATE NOCASE)
                  || '`' || replace(t.name, '`', '``') || '`'
@@ -261,16 +286,16 @@ async fn children(
              WHERE p.foreign_keys AND t.type = 'table' AND k.`table` = {name} COLLATE NOCASE"
         ),
     };
-    let child = |row: &String| {
+    let table = |row: &String| {
         let (digits, name) = row.split_at_checked(2)?;
-        Some(Child {
+        Some(Related {
             id: TableId::parse(name),
             cascades: digits.starts_with('1'),
             is_itself: digits.ends_with('1'),
         })
     };
     let rows = connection.texts(&query, 0).await?;
-    Ok(rows.iter().filter_map(child).collect())
+    Ok(rows.iter().filter_map(table).collect())
 }
 
 fn mysql_database(id: &TableId) -> String {
@@ -399,7 +424,8 @@ async fn triggers(
 }
 
 async fn advice(connection: &mut Connection, drops: &[String], dialect: Dialect) -> Result<String> {
-    const OPT_OUT: &str = "or set replica.mode=never to accept that";
+    const OPT_OUT: &str = "or set replica.mode=cascade to let deletes cascade, or never to enforce \
+                           every foreign key";
     if dialect == Dialect::Sqlite {
         return Ok(format!(
             "remove foreign_keys from connection.url, {OPT_OUT}"
