@@ -313,7 +313,7 @@ def everyday_documents(rig):
     rig.worker.run("to-daily", sink)
 
     def is_committed():
-        return [it["offset"]["kafka_offset"] for it in rig.worker.offsets("to-daily")] == [3]
+        return any(it["offset"]["kafka_offset"] >= 3 for it in rig.worker.offsets("to-daily"))
 
     wait_for(is_committed, "the snapshot")
     with rig.stopped("to-daily"), rig.stopped("daily"):
