@@ -369,7 +369,7 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
         ),
         (
             "FROM_UNIXTIME(us / 1000) a, YEAR(us) b FROM t WHERE FROM_UNIXTIME(us) = '1970-01-01 \
-             00:00:02'",
+             00:00:02.000001'",
             "{A:1970-01-01T00:00:02.000,B:1970}",
         ),
         (

@@ -498,6 +498,11 @@ fn a_profile_accepts_the_same_declaration_again() {
             .err
             .contains("already exists")
     );
+    assert!(
+        run("--profile p", "k STRING KEY, n INT")
+            .err
+            .contains("already exists")
+    );
     assert!(run("$SERVER", "n INT").err.contains("already exists"));
 }
 

@@ -22,7 +22,7 @@ use ottla_security::tls::ClientTls;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{NoTypes, SqlError, parse_schema, parse_statement};
-use ottla_sql_topics::{AnyType, ServerCatalog};
+use ottla_sql_topics::ServerCatalog;
 use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
@@ -332,22 +332,23 @@ impl RemoteBackend {
         }
 
         // Without a server a declaration lasts for the session, so scripts repeat it at each run.
-        let declared = match parse_statement(statement, &AnyType) {
+        let declared = match parse_statement(statement, &NoTypes) {
             Ok(Statement::CreateSource(create))
                 if self.found_with.is_some() && !create.if_not_exists && !create.or_replace =>
             {
-                Some(create.name.name)
+                Some(create)
             }
             _ => None,
         };
-        if let Some(name) = &declared
+        if let Some(create) = &declared
             && self
                 .catalog()
                 .await
-                .is_ok_and(|catalog| catalog.has_declaration(statement))
+                .is_ok_and(|catalog| catalog.has_declaration(create))
         {
             return Ok(screen.notice(&format!(
-                "the server already has this declaration of {name}"
+                "the server already has this declaration of {}",
+                create.name.name
             ))?);
         }
 
@@ -376,9 +377,10 @@ impl RemoteBackend {
         if !items(&answer).is_empty() {
             entities::print(screen, items(&answer))?;
         }
-        if let Some(name) = declared {
+        if let Some(create) = declared {
             screen.notice(&format!(
-                "{name} stays on the server {} until you drop it",
+                "{} stays on the server {} until you drop it",
+                create.name.name,
                 self.servers.url()
             ))?;
         }

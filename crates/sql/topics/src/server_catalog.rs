@@ -6,7 +6,7 @@
 use ottla_java::json::Json;
 use ottla_sql_formats::Format;
 use ottla_sql_functions::function;
-use ottla_sql_language::lexer::{Token, TokenKind, tokens};
+use ottla_sql_language::ast::CreateSource;
 use ottla_sql_language::{Name, NoTypes};
 
 use crate::function_help::standard_function_help;
@@ -150,23 +150,10 @@ impl ServerCatalog {
         warnings
     }
 
-    /// Returns whether one of the server's sources was created by this statement, apart from
-    /// spacing, comments and the case of words.
-    pub fn has_declaration(&self, statement: &str) -> bool {
-        let words = |statement: &str| {
-            let spelling = |token: Token<'_>| match token.kind {
-                TokenKind::Word => token.text.to_uppercase(),
-                _ => token.text.to_owned(),
-            };
-            Vec::from_iter(
-                tokens(statement)
-                    .filter(|token| !token.is_trivia())
-                    .map(spelling),
-            )
-        };
-        self.descriptions
-            .iter()
-            .any(|source| words(&text(&source["statement"])) == words(statement))
+    /// Returns whether the server has a source that this statement would declare in the same way.
+    pub fn has_declaration(&self, create: &CreateSource) -> bool {
+        self.description(&create.name.name)
+            .is_some_and(|description| stand_in::is_declared_by(description, create))
     }
 
     fn description(&self, name: &str) -> Option<&Json<'static>> {

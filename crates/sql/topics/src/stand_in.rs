@@ -1,10 +1,14 @@
 //! Redeclares a server's sources locally, so that a query can read their topics.
 
+use std::collections::BTreeMap;
+
 use ottla_java::json::Json;
 use ottla_sql::{Properties, Source};
-use ottla_sql_language::ast::{SourceKind, Statement};
+use ottla_sql_language::ast::{CreateSource, SourceKind, Statement, TableElement};
 use ottla_sql_language::lexer::{TokenKind, tokens};
-use ottla_sql_language::{Column, Name, Namespace, NoTypes, SqlType, parse_statement, quoted};
+use ottla_sql_language::{
+    Column, Name, Namespace, NoTypes, SqlType, literal_text, parse_statement, quoted,
+};
 use ottla_wire::internal::SharedSort;
 
 use crate::topics::Topics;
@@ -59,6 +63,47 @@ pub(crate) async fn declare(
         }
     }
     true
+}
+
+/// Compares a statement with the one that the server has stored, to which it has added the formats,
+/// the cleanup policy and the columns of registered schemas.
+pub(crate) fn is_declared_by(description: &Json<'_>, own: &CreateSource) -> bool {
+    let Ok(Statement::CreateSource(stored)) =
+        parse_statement(&text(&description["statement"]), &NoTypes)
+    else {
+        return false;
+    };
+    let has_columns = |(is_key, format): (bool, &str)| {
+        let of_part = |create: &CreateSource| {
+            let columns = create.elements.iter().map(TableElement::to_column);
+            Vec::from_iter(columns.filter(|column| (column.namespace == Namespace::Key) == is_key))
+        };
+        let has_schema = matches!(
+            &*text(&description[format]),
+            "AVRO" | "JSON_SR" | "PROTOBUF"
+        );
+        of_part(own) == of_part(&stored) || has_schema && of_part(own).is_empty()
+    };
+    (&own.name, own.kind, own.is_source) == (&stored.name, stored.kind, stored.is_source)
+        && settings(own) == settings(&stored)
+        && [(true, "keyFormat"), (false, "valueFormat")]
+            .into_iter()
+            .all(has_columns)
+}
+
+fn settings(create: &CreateSource) -> BTreeMap<&str, String> {
+    let mut settings = BTreeMap::from([("KEY_FORMAT", "KAFKA".to_owned())]);
+    for property in &create.properties.0 {
+        let value = literal_text(&property.value);
+        match &*property.name {
+            "CLEANUP_POLICY" => None,
+            name @ ("FORMAT" | "KEY_FORMAT" | "VALUE_FORMAT") => {
+                settings.insert(name, value.to_uppercase())
+            }
+            name => settings.insert(name, value),
+        };
+    }
+    settings
 }
 
 fn matches_description(own: &Source, theirs: &Json<'_>) -> bool {
