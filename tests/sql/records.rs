@@ -455,6 +455,20 @@ fn microseconds_count_in_topics_and_in_declared_streams() {
 }
 
 #[test]
+fn a_declared_timestamp_reads_iso_8601_with_a_schema() {
+    let place = TestEnv::start_with(&["schema-registry"]);
+    let schema = avro("R", r#"{"name": "ts", "type": "string"}"#);
+    produce(&place, "t", "avsc", &schema, r#"{"ts": "2026-05-01T10:00:00.000900Z"}"#);
+    assert_eq!(
+        place.rows(
+            "CREATE STREAM s (ts TIMESTAMP) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO'); SELECT ts \
+             FROM s;"
+        ),
+        ["{TS:2026-05-01T10:00:00.000900}"]
+    );
+}
+
+#[test]
 fn seconds_in_place_of_milliseconds_are_warned_of() {
     let place = TestEnv::start_with(&[]);
     place.topic("t", 1, &[r#"{"s": 1777629600}"#]);

@@ -526,6 +526,15 @@ fn lookups_and_protobuf_tables_take_their_rows_from_the_server() {
         });
     }
 
+    // The server's state has only milliseconds.
+    place.topic("times", 1, &[r#"a|{"ts": "2026-05-01T10:00:00.000900Z"}"#]);
+    place.ok(r#"ottla sql $SERVER "CREATE SOURCE TABLE v (k STRING PRIMARY KEY, ts TIMESTAMP) WITH (KAFKA_TOPIC='times', VALUE_FORMAT='JSON')""#);
+    eventually("the row in the state", || {
+        let rows = place.run("ottla sql $SERVER --output json 'SELECT k FROM v'");
+        (!rows.out.is_empty()).then_some(())
+    });
+    assert!(ask("SELECT ts FROM v WHERE k = 'a'").out.contains(".000900"));
+
     // Only the server still has the rows.
     place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 2}]}' >d; kafka-delete-records --offset-json-file d"#);
     for (query, rows) in [

@@ -213,7 +213,7 @@ pub struct FormatSpec {
     /// For stores and internal topics, which must round-trip: DELIMITED then distinguishes an empty
     /// string from NULL.
     pub is_internal: bool,
-    /// For standard SQL: JSON and DELIMITED do not truncate times in ISO 8601 to milliseconds.
+    /// For standard SQL: times in ISO 8601 are not truncated to milliseconds.
     pub keeps_microseconds: bool,
 }
 

@@ -18,7 +18,7 @@ const MAX_ROWS: usize = 100_000;
 
 /// Returns the pull query for the rows that `statement` needs, or `None` to read the topic.
 pub(crate) fn pull_query(source: &Source, statement: &str, needs_state: bool) -> Option<String> {
-    // The state has no offsets, headers or bytes, and a server's JSON has no fraction in a TIME.
+    // The state has no offsets, headers or bytes.
     let of_record = [
         "ROWPARTITION",
         "ROWOFFSET",
@@ -28,12 +28,15 @@ pub(crate) fn pull_query(source: &Source, statement: &str, needs_state: bool) ->
         "ROWSIZE",
         "ROWTOMBSTONE",
     ];
+    // A server's JSON has no fraction in a TIME, and a source table's topic may have microseconds.
+    let loses_digits =
+        |ty: &SqlType| *ty == SqlType::Time || source.is_source && *ty == SqlType::Timestamp;
     let columns = &source.schema.columns;
     if source.window.is_some()
         || tokens(statement).any(|token| of_record.contains(&&*token.unquoted().to_uppercase()))
         || columns
             .iter()
-            .any(|column| column.sql_type.contains(&|ty| *ty == SqlType::Time))
+            .any(|column| column.sql_type.contains(&loses_digits))
     {
         return None;
     }

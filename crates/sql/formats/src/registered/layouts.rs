@@ -34,13 +34,13 @@ impl RowReader {
         physical: SchemaCodec,
         root: &SqlType,
         is_unwrapped: bool,
-        is_own_avro: bool,
+        spec: &FormatSpec,
     ) -> Result<RowReader, RecordError> {
         let schema = physical.schema().ok_or_else(|| {
             RecordError::bad_setup("Unsupported schema: it accepts values of any type")
         })?;
         Ok(RowReader {
-            reading: ReadPlan::new(root, schema, is_own_avro, ""),
+            reading: ReadPlan::new(root, schema, spec, ""),
             physical,
             is_unwrapped,
         })
@@ -190,13 +190,12 @@ impl RegistryCodec {
         if let Some(source) = written.sources.read().get(path) {
             return source.clone();
         }
-        let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
         let physical =
             SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec))
                 .map(|physical| physical.with_warning_sink(self.registry.clone()));
         let source = physical
             .and_then(|physical| {
-                RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)
+                RowReader::new(physical, &self.root, self.spec.is_unwrapped(), &self.spec)
             })
             .map(Arc::new);
         written
@@ -341,8 +340,7 @@ impl ProtobufNoSrCodec {
             root_type(columns, is_bare),
         );
         let physical = || SchemaCodec::from_message_name(&stored, None, options_of(spec));
-        let source =
-            physical().and_then(|physical| RowReader::new(physical, &root, is_bare, false));
+        let source = physical().and_then(|physical| RowReader::new(physical, &root, is_bare, spec));
         let target =
             physical().and_then(|physical| RowWriter::new(physical, &root, is_bare, spec.format));
         let refused = |error: RecordError| SqlError::new(error.message);

@@ -7,10 +7,13 @@ use ottla_sql_language::{Entries, Field, SqlType, Value};
 
 use crate::decimals;
 use crate::error::RecordError;
+use crate::format::{Format, FormatSpec};
 use crate::layout::{iso_time, java_map, type_mismatch};
 
 pub(super) enum ReadPlan {
     Scalar(SqlType),
+    /// A time in ISO 8601, and whether it keeps its microseconds.
+    IsoTime(SqlType, bool),
     /// A decimal to rescale to the column's precision and scale.
     Fitted(u32, u32),
     Array(Box<ReadPlan>),
@@ -22,15 +25,16 @@ pub(super) enum ReadPlan {
 }
 
 impl ReadPlan {
-    /// `is_own_avro` (Avro with no schema id set) rescales decimals and maps `.` in names to `_`.
     pub(super) fn new(
         sql_type: &SqlType,
         schema: &Schema,
-        is_own_avro: bool,
+        spec: &FormatSpec,
         path: &str,
     ) -> ReadPlan {
+        // Avro with no schema id set rescales decimals, and maps `.` in names to `_`.
+        let is_own_avro = spec.format == Format::Avro && spec.schema_id().is_none();
         let below = |sql_type, schema, step: &str| {
-            ReadPlan::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"))
+            ReadPlan::new(sql_type, schema, spec, &format!("{path}->{step}"))
         };
         let is_decimal = schema.logical() == Some(Logical::Decimal);
         match (sql_type, &schema.ty) {
@@ -49,10 +53,10 @@ impl ReadPlan {
                 Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64,
             )
             | (SqlType::Double | SqlType::String, Type::Float32 | Type::Float64)
-            | (
-                SqlType::String | SqlType::Date | SqlType::Time | SqlType::Timestamp,
-                Type::String,
-            ) => ReadPlan::Scalar(sql_type.clone()),
+            | (SqlType::String, Type::String) => ReadPlan::Scalar(sql_type.clone()),
+            (SqlType::Date | SqlType::Time | SqlType::Timestamp, Type::String) => {
+                ReadPlan::IsoTime(sql_type.clone(), spec.keeps_microseconds)
+            }
             (SqlType::Array(item), Type::Array(items)) => {
                 ReadPlan::Array(below(item, items, "ARRAY").into())
             }
@@ -79,7 +83,7 @@ impl ReadPlan {
                     let path = format!("{path}->{}", fields[place].name);
                     Some((
                         place,
-                        ReadPlan::new(&fields[place].sql_type, &member.schema, is_own_avro, &path),
+                        ReadPlan::new(&fields[place].sql_type, &member.schema, spec, &path),
                     ))
                 };
                 ReadPlan::Struct(fields.len(), members.iter().map(member).collect())
@@ -128,6 +132,10 @@ impl ReadPlan {
             (ReadPlan::Scalar(sql_type), value) => {
                 scalar(sql_type, value).ok_or_else(|| type_mismatch(sql_type))?
             }
+            (ReadPlan::IsoTime(sql_type, keeps_microseconds), Connect::String(text)) => {
+                iso_time(&text, sql_type, *keeps_microseconds)
+                    .ok_or_else(|| type_mismatch(sql_type))?
+            }
             (ReadPlan::Fitted(precision, scale), Connect::Decimal(number)) => {
                 decimals::rescale_exact(*number, *precision, *scale)
                     .map_err(RecordError::bad_record)?
@@ -158,7 +166,6 @@ fn scalar(sql_type: &SqlType, value: Connect) -> Option<Value> {
     };
     Some(match (sql_type, value) {
         (SqlType::String, Connect::String(text)) => text.into(),
-        (_, Connect::String(text)) => iso_time(&text, sql_type, false)?,
         (SqlType::String, value) => integer
             .map_or_else(|| value.to_string(), |number| number.to_string())
             .into(),
