@@ -82,18 +82,18 @@ RULES = [
     ),
     # EXTRACT gives a DECIMAL, and its seconds have their fraction.
     ("decimal", "EXTRACT({field} FROM {moment})", "CAST(EXTRACT({0} FROM {1}) AS DECIMAL(20, 0))"),
-    ("decimal", "EXTRACT(SECOND FROM {timestamp})", "(EXTRACT(MILLISECOND FROM {0}) * 0.001)"),
-    ("exact", "EXTRACT(EPOCH FROM {timestamp})", "(epoch_ms({0}) * 0.001)"),
+    ("decimal", "EXTRACT(SECOND FROM {timestamp})", "(EXTRACT(MICROSECOND FROM {0}) * 0.000001)"),
+    ("exact", "EXTRACT(EPOCH FROM {timestamp})", "(epoch_us({0}) * 0.000001)"),
     (
         "exact",
         "EXTRACT(EPOCH FROM {timestamp} - {timestamp})",
-        "((epoch_ms({0}) - epoch_ms({1})) * 0.001)",
+        "((epoch_us({0}) - epoch_us({1})) * 0.000001)",
     ),
     # DATE_TRUNC always gives a TIMESTAMP.
     ("timestamp", "DATE_TRUNC({unit}, {moment})", "CAST(DATE_TRUNC({0}, {1}) AS TIMESTAMP)"),
-    # In ottla a TIMESTAMP has milliseconds. An ISO time in JSON is compared with all its digits.
-    ("timestamp", "CAST({iso} AS TIMESTAMP)", "DATE_TRUNC('millisecond', {0})"),
-    ("timestamp", "({iso} + {interval})", "(DATE_TRUNC('millisecond', {0}) + {1})"),
+    # An ISO time in JSON is text, which DuckDB has loaded as a TIMESTAMP.
+    ("timestamp", "CAST({iso} AS TIMESTAMP)", "{0}"),
+    ("timestamp", "({iso} + {interval})", "({0} + {1})"),
     # ROWTIME is a BIGINT that can also be compared with a time.
     ("position", "({rowtime} {compare} {record_time})", "(epoch_ms({0}) {1} TIMESTAMP {2})"),
     ("timestamp", "FROM_UNIXTIME({rowtime})", "epoch_ms({0})"),
