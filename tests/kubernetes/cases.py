@@ -9,9 +9,10 @@ import sys
 import time
 import traceback
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from load import TOPIC, Load
-from release import ROOT, WORK, Namespace, Release, image_values, run, wait_for
+from release import CHART, ROOT, WORK, Namespace, Release, image_values, run, wait_for
 
 #: In a planned restart, no write may wait longer.
 MAX_WAIT = 2
@@ -216,6 +217,17 @@ def scaling(site):
     kafka.ottla("health", "--wait", "2m")
 
 
+def rollback(site):
+    kafka = site.default()
+    with kafka.load.during("rollback from 4 to 3"):
+        kafka.helm("upgrade", "kafka", CHART, "--reuse-values", "--set", "replicas=4")
+        kafka.ottla("cluster", "add-broker", "--id", "3", "--yes")
+        kafka.helm("rollback", "kafka")
+        kafka.settle()
+    assert len(kafka.pods()) == 3
+    kafka.ottla("health", "--wait", "2m")
+
+
 def stop_all(site):
     kafka = site.default()
 
@@ -263,6 +275,30 @@ def outside(site):
     run(*java, "console-producer", *words, stdin="\n".join(records) + "\n")
     read = run(*java, "console-consumer", *words, "--group", "shop-java", "--from-beginning", "--timeout-ms", "30000")
     assert set(records) <= set(read.split()), read
+
+
+def late_start(site):
+    kafka = site.use(Release())
+    run("kubectl", "cordon", "node-3")
+    with ThreadPoolExecutor() as pool:
+        try:
+            installing = pool.submit(kafka.upgrade)
+            wait_for("two pods", lambda: sum(pod["status"]["phase"] == "Running" for pod in kafka.pods().values()) == 2)
+            # This is longer than a node outside a container waits for its quorum.
+            time.sleep(70)
+            assert not installing.done(), "the cluster has started without its third voter"
+        finally:
+            run("kubectl", "uncordon", "node-3")
+        installing.result()
+
+    # A user can end a pod's wait.
+    with kafka.pod_down(0):
+        kafka.kubectl("delete", "pod/kafka-2", "--wait=false")
+        wait_for("the hook", lambda: "/can-stop: waiting" in kafka.kubectl("logs", "kafka-2"))
+        waiting = kafka.pods()[2]["metadata"]["uid"]
+        kafka.kubectl("exec", "kafka-2", "--", "kill", "1")
+        wait_for("the end of the pod", lambda: waiting not in kafka.uids(), 120)
+    kafka.settle()
 
 
 def own_certificate(kafka):
