@@ -294,8 +294,9 @@ pub fn bootstrap_records() -> Vec<VersionedRecord> {
 /// the next id to detect a reset.
 #[doc(hidden)]
 pub fn serve_bootstrap_records(is_ephemeral: bool, random: &mut Random) -> Vec<VersionedRecord> {
-    /// With 1,000 ids in a block, this stays below 2^39. Ids from 2^40 mark a restored cluster.
-    const BLOCKS: u64 = 1 << 29;
+    /// With 1,000 ids in a block, an id has at most ten digits, so the tools' tables keep their
+    /// widths. It must stay below 2^40, which marks a restored cluster.
+    const BLOCKS: u64 = 9_000_000;
 
     let mut records = bootstrap_records();
     if is_ephemeral {
