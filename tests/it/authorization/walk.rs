@@ -98,7 +98,8 @@ fn every_version_of_every_api_has_a_case() {
 
 #[test]
 fn without_rights_everything_is_refused_and_nothing_changes() {
-    let node = Node::start(AUTHORIZER);
+    // The records have old timestamps, so retention would delete them during a slow run.
+    let node = Node::start(&format!("{AUTHORIZER}log.retention.ms=-1\n"));
     let before = state(&node);
     for case in cases::all(node.topic_id("t")) {
         match case.rights.first() {
