@@ -458,7 +458,13 @@ fn microseconds_count_in_topics_and_in_declared_streams() {
 fn a_declared_timestamp_reads_iso_8601_with_a_schema() {
     let place = TestEnv::start_with(&["schema-registry"]);
     let schema = avro("R", r#"{"name": "ts", "type": "string"}"#);
-    produce(&place, "t", "avsc", &schema, r#"{"ts": "2026-05-01T10:00:00.000900Z"}"#);
+    produce(
+        &place,
+        "t",
+        "avsc",
+        &schema,
+        r#"{"ts": "2026-05-01T10:00:00.000900Z"}"#,
+    );
     assert_eq!(
         place.rows(
             "CREATE STREAM s (ts TIMESTAMP) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO'); SELECT ts \

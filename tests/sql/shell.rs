@@ -533,7 +533,11 @@ fn lookups_and_protobuf_tables_take_their_rows_from_the_server() {
         let rows = place.run("ottla sql $SERVER --output json 'SELECT k FROM v'");
         (!rows.out.is_empty()).then_some(())
     });
-    assert!(ask("SELECT ts FROM v WHERE k = 'a'").out.contains(".000900"));
+    assert!(
+        ask("SELECT ts FROM v WHERE k = 'a'")
+            .out
+            .contains(".000900")
+    );
 
     // Only the server still has the rows.
     place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 2}]}' >d; kafka-delete-records --offset-json-file d"#);

@@ -33,7 +33,6 @@ async fn an_open_transaction_is_shown_and_ended() {
         Producer::new(&mut connection, "x", true).send("t", 0, "open"),
         ErrorCode::None
     );
-    let producer = "TransactionalId\tCoordinator\tProducerId\tTransactionState\t\n";
     let listed = transcript(&broker, &["kafka-transactions list"]).await;
     let id = listed
         .lines()
@@ -42,11 +41,15 @@ async fn an_open_transaction_is_shown_and_ended() {
         .expect("a producer id")
         .trim()
         .to_owned();
-    let width = "ProducerId".len();
+    let width = "ProducerId".len().max(id.len());
+    let header = format!(
+        "TransactionalId\tCoordinator\t{:width$}\tTransactionState\t\n",
+        "ProducerId"
+    );
     assert_eq!(
         listed,
         format!(
-            "$ kafka-transactions list\n{producer}x              \t1          \t{id:width$}\tOngoing         \t\n"
+            "$ kafka-transactions list\n{header}x              \t1          \t{id:width$}\tOngoing         \t\n"
         )
     );
     assert_eq!(

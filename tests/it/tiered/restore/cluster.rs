@@ -63,7 +63,8 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     tiered.create("payments", "2:3:1", &[]);
     tiered.create("state", "3:1:2", &COMPACTED);
     let (clients, committed) = (Clients::new(tiered.bootstrap()), Committed::default());
-    let zombie = clients.producer("zombie");
+    // Like Java's producer, this one keeps its producer id in the restored cluster.
+    let zombie = clients.producer_with("zombie", &[("metadata.cluster.check.enable", "false")]);
     let start = |n: i64| {
         clients.runtime.spawn(run_transactional_load(
             clients.producer(&format!("writer-{n}")),

@@ -176,13 +176,19 @@ impl Clients {
     }
 
     pub(super) fn producer(&self, transactional_id: &str) -> Producer {
-        let config = self.config(
-            ClientKind::Producer,
-            &[
-                ("transactional.id", transactional_id),
-                ("transaction.timeout.ms", "600000"),
-            ],
-        );
+        self.producer_with(transactional_id, &[])
+    }
+
+    pub(super) fn producer_with(
+        &self,
+        transactional_id: &str,
+        properties: &[(&str, &str)],
+    ) -> Producer {
+        let transactional = [
+            ("transactional.id", transactional_id),
+            ("transaction.timeout.ms", "600000"),
+        ];
+        let config = self.config(ClientKind::Producer, &[&transactional, properties].concat());
         let producer = self
             .runtime
             .block_on(Producer::connect(&config))
