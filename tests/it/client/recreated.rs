@@ -134,7 +134,8 @@ async fn an_open_transaction_fails_and_the_next_one_commits() {
     let (proxy, _old, new) = old_and_new().await;
     let open = producer(&proxy, &[("transactional.id", "open")]).await;
     let idle = producer(&proxy, &[("transactional.id", "idle")]).await;
-    for producer in [&open, &idle] {
+    let zombie = producer(&proxy, &[("transactional.id", "taken")]).await;
+    for producer in [&zombie, &open, &idle] {
         producer.init_transactions().await.expect("initialized");
     }
     open.begin_transaction().expect("begins");
@@ -152,11 +153,22 @@ async fn an_open_transaction_fails_and_the_next_one_commits() {
     );
     open.abort_transaction().await.expect("aborted");
 
-    // The other producer learns of the new cluster between two transactions.
+    // A producer from the old cluster must not fence its successor.
+    let successor = producer(&proxy, &[("transactional.id", "taken")]).await;
+    successor.init_transactions().await.expect("initialized");
+    zombie.begin_transaction().expect("begins");
+    send(&zombie, "lost").await.expect_err("fails");
+    let error = zombie.abort_transaction().await.expect_err("fenced");
+    assert!(error.is(ErrorCode::ProducerFenced), "{error:?}");
+
+    // This producer learns of the new cluster between two transactions.
     let admin = Admin::new(idle.cluster().clone());
     admin.list_topics().await.expect("listed");
+    idle.begin_transaction().expect("begins");
+    send(&idle, "lost").await.expect_err("fails");
+    idle.abort_transaction().await.expect("aborted");
 
-    for producer in [&open, &idle] {
+    for producer in [&open, &idle, &successor] {
         producer.begin_transaction().expect("begins");
         send(producer, "after").await.expect("delivered");
         producer.commit_transaction().await.expect("committed");

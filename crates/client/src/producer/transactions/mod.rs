@@ -110,6 +110,8 @@ pub(super) struct Transactions {
     /// The error returned to callers while in an error state.
     error: Option<ClientError>,
     producer: Option<ProducerIdAndEpoch>,
+    /// Whether `producer` comes from a cluster that was replaced. No record is sent with it.
+    is_of_old_cluster: bool,
     /// Whether the transaction may have started on the coordinator.
     started: bool,
     /// Whether to bump the epoch after the transaction ends.
@@ -133,6 +135,13 @@ fn api_error(code: ErrorCode, message: impl Into<String>) -> ClientError {
     ApiError::new(code, Some(message.into())).into()
 }
 
+fn replaced_cluster_error() -> ClientError {
+    api_error(
+        ErrorCode::InconsistentClusterId,
+        "another cluster has replaced the one that this producer wrote to",
+    )
+}
+
 fn invalid_state_error(message: String) -> ClientError {
     TransactionError::InvalidState(message).into()
 }
@@ -146,6 +155,7 @@ impl Transactions {
             state: State::Uninitialized,
             error: None,
             producer: None,
+            is_of_old_cluster: false,
             started: false,
             bump_epoch: false,
             version_2: false,
@@ -311,7 +321,12 @@ impl Transactions {
     pub(super) fn begin(&mut self) -> Result<(), ClientError> {
         self.check_transition("beginTransaction")?;
         self.check_error()?;
-        self.move_to(State::InTransaction)
+        self.move_to(State::InTransaction)?;
+
+        if self.is_of_old_cluster {
+            self.abortable(replaced_cluster_error());
+        }
+        Ok(())
     }
 
     pub(super) fn commit(
@@ -511,7 +526,7 @@ impl Transactions {
             }
 
             let mut job = self.jobs.remove(at);
-            if is_end && (!self.started || self.producer.is_none()) {
+            if is_end && !self.started {
                 // The transaction never started on the coordinator, so complete it locally.
                 if self.reset(&job.done) {
                     job.done.complete(Ok(()));
@@ -519,7 +534,7 @@ impl Transactions {
                 continue;
             }
 
-            if !is_end || job.producer.is_none() {
+            if !is_end {
                 job.producer = self.producer;
             }
             self.in_flight = Some(job.clone());
@@ -531,7 +546,7 @@ impl Transactions {
     ///
     /// The epoch bump is decided here, because batches can fail until the transaction ends.
     fn reset(&mut self, done: &Arc<Completion>) -> bool {
-        self.bump_epoch |= self.producer.is_none();
+        self.bump_epoch |= self.is_of_old_cluster;
         let next = if self.bump_epoch {
             State::Initializing
         } else {
@@ -596,18 +611,18 @@ impl Transactions {
         error
     }
 
-    /// Fails the open transaction and replaces the producer id, because the cluster was recreated.
-    /// The sender has cancelled the request in flight.
+    /// Fails the open transaction, or else the next one, so that the caller learns that its earlier
+    /// ones may be gone. The sender has cancelled the request in flight.
+    ///
+    /// The abort then asks for a new id and presents the old one. The coordinator refuses that if a
+    /// successor already uses the transactional id, so this producer cannot fence it.
     pub(super) fn cluster_replaced(&mut self) {
-        self.producer = None;
+        self.is_of_old_cluster = true;
         self.started = false;
         self.features_epoch = -1;
         self.new_partitions.clear();
 
-        let mut error = api_error(
-            ErrorCode::InconsistentClusterId,
-            "another cluster has replaced the one in which the transaction began",
-        );
+        let mut error = replaced_cluster_error();
         if self.is_ongoing() {
             error = self.abortable(error);
         }
@@ -623,11 +638,6 @@ impl Transactions {
             }
             still_applies
         });
-
-        // An open transaction gets the new id when it is aborted.
-        if self.state == State::Ready && self.jobs.is_empty() {
-            self.enqueue(TxnRequest::InitProducerId { raise: false }, Arc::default());
-        }
     }
 
     /// Fails all calls, because the producer is closed.

@@ -185,10 +185,8 @@ impl Transactions {
                     epoch: response.producer_epoch,
                 });
                 follow_up.reset_sequences = job.work == TxnRequest::InitProducerId { raise: true };
-                // In a recreated cluster the id is replaced without a call, in any state.
-                if self.state == State::Initializing {
-                    self.move_to(State::Ready).map_err(ErrorAction::Fatal)?;
-                }
+                self.is_of_old_cluster = false;
+                self.move_to(State::Ready).map_err(ErrorAction::Fatal)?;
                 Ok(true)
             }
             code @ (ErrorCode::TransactionalIdAuthorizationFailed
