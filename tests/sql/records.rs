@@ -369,7 +369,7 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
         ),
         (
             "FROM_UNIXTIME(us / 1000) a, YEAR(us) b FROM t WHERE FROM_UNIXTIME(us) = '1970-01-01 \
-             00:00:02'",
+             00:00:02.000001'",
             "{A:1970-01-01T00:00:02.000,B:1970}",
         ),
         (
@@ -452,6 +452,20 @@ fn microseconds_count_in_topics_and_in_declared_streams() {
     // The record's time has milliseconds.
     let early = "SELECT id FROM calls WHERE ROWTIME < '2026-05-01 10:00:00.000001';";
     assert_eq!(place.rows(&format!("{declare} {early}")), ["{ID:2}"]);
+}
+
+#[test]
+fn a_declared_timestamp_reads_iso_8601_with_a_schema() {
+    let place = TestEnv::start_with(&["schema-registry"]);
+    let schema = avro("R", r#"{"name": "ts", "type": "string"}"#);
+    produce(&place, "t", "avsc", &schema, r#"{"ts": "2026-05-01T10:00:00.000900Z"}"#);
+    assert_eq!(
+        place.rows(
+            "CREATE STREAM s (ts TIMESTAMP) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO'); SELECT ts \
+             FROM s;"
+        ),
+        ["{TS:2026-05-01T10:00:00.000900}"]
+    );
 }
 
 #[test]
