@@ -107,10 +107,10 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     assert_eq!(LOAD_TOPICS.map(|topic| clients.read(topic, None)), expected);
     assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
 
-    // A producer from before the restore is refused, but a new one can reuse its transactional id.
+    // A producer from before the restore is fenced, but a new one can reuse its transactional id.
     zombie.begin_transaction().expect("begun");
     let refusal = format!("{:?}", clients.runtime.block_on(send(&zombie, "orders", 0)));
-    assert!(refusal.contains("InconsistentClusterId"), "{refusal}");
+    assert!(refusal.contains("InvalidProducerIdMapping"), "{refusal}");
     let new = clients.write("orders", 500_000..500_025, true);
     expected[0].extend(new.clone());
     expected[2].extend(clients.write("state", 500_000..500_003, true));
