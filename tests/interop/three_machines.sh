@@ -10,6 +10,7 @@ start() {
     user=$(unit User)
     for name in $(unit StateDirectory); do install -d -o "$user" -g "$user" "/var/lib/$name"; done
     cd /
+    # shellcheck disable=SC2046 # The unit's values are lists of words.
     setsid setpriv --reuid="$user" --regid="$user" --clear-groups \
         env -i PATH=/usr/local/bin:/usr/bin "HOME=/home/$user" $(unit Environment) $(unit ExecStart) \
         < /dev/null >> "/mnt/$(cat /etc/name).log" 2>&1 &

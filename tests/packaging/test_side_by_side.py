@@ -142,7 +142,7 @@ class Pages(unittest.TestCase):
         self.assertIn(f"- {comparison.PRODUCE}: a queue grew.", performance)
         for old, new in zip(before, (readme, performance)):
             self.assertNotIn(f"| {comparison.PRODUCE} |", new)
-            self.assertNotIn("555", new)
+            self.assertNotIn("555", new.split("<!-- end -->")[0])
             self.assertEqual(old.split("<!-- side-by-side -->")[0], new.split("<!-- side-by-side -->")[0])
             self.assertEqual(old.split("<!-- end -->")[1], new.split("<!-- end -->")[1])
 
