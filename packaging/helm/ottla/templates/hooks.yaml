@@ -9,7 +9,19 @@ every rendering is the same, and an uninstallation keeps them.
 {{- $_ := set $release "hasBucket" (not (empty .Values.bucket.url)) }}
 {{- $_ := set $release "moveArguments" (empty .Values.moveThrottle | ternary (list) (list "--throttle" .Values.moveThrottle)) }}
 {{- $_ := set $release "clientProperties" (include "ottla.clientProperties" (list . (print (include "ottla.commonHost" .) ":9092"))) }}
-{{- $writes := dict "prepare" (list $release.clusterSecret) "finish" (list) }}
+{{- $_ := set $release "isSecure" .Values.secure }}
+
+{{- /* Only a node can resolve references, and each service checks its own settings. */}}
+{{- $properties := list }}
+{{- range include "ottla.serverFile" (list . 0) | splitList "\n" }}
+{{- if not (regexMatch `^(#|$|(schema-registry|connect|sql|ui)\.)|\$\{` .) }}
+{{- $properties = append $properties . }}
+{{- end }}
+{{- end }}
+{{- $_ := set $release "properties" (join "\n" $properties) }}
+{{- $_ := set $release "hasUnknownSettings" (regexMatch `\$\{|"name":"KAFKA_` (list .Values.config .Values.extraEnv | toJson)) }}
+
+{{- $writes := dict "prepare" (list $release.clusterSecret) "finish" (list $release.clusterSecret) }}
 {{- $reads := list }}
 {{- $users := list }}
 {{- $commands := list }}

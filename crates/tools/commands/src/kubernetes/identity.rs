@@ -35,6 +35,13 @@ pub(super) fn fill_cluster_secret(
              the secret {name}"
         );
     }
+    let secure = secret.get("secure");
+    if secure.is_some_and(|stored| stored != release.is_secure.to_string()) {
+        bail!(
+            "secure cannot change, because a restarted pod could not reach the others; install \
+             another release, or uninstall this one and delete its volumes and the secret {name}"
+        );
+    }
 
     let new_id = || anyhow::Ok(Uuid::random(&mut Random::from_entropy()).to_string());
     secret.get_or_generate("cluster-id", new_id)?;
@@ -48,6 +55,25 @@ pub(super) fn fill_cluster_secret(
     if release.has_bucket {
         secret.get_or_generate("bucket.pem", || Ok(generate_private_key()?))?;
     }
+    Ok(())
+}
+
+/// Checks that the secret is that of the running cluster, and records whether that is secured.
+pub(super) fn confirm_cluster(
+    secret: &mut Secret,
+    release: &Release,
+    running_id: Option<String>,
+) -> anyhow::Result<()> {
+    let stored = secret.get("cluster-id").unwrap_or_default();
+    if let Some(id) = running_id.filter(|id| *id != stored) {
+        bail!(
+            "the cluster on the volumes has the id {id}, but the secret {} has '{stored}'; restore \
+             that cluster's secrets, or uninstall and delete the volumes for a new cluster",
+            secret.name
+        );
+    }
+
+    secret.set("secure", &release.is_secure.to_string());
     Ok(())
 }
 
@@ -131,6 +157,24 @@ mod tests {
         assert!(error.to_string().contains("replicas cannot change"));
         let error = fill_cluster_secret(&mut missing("c"), &release(3, false), true);
         assert!(error.expect_err("lost").to_string().contains("restore it"));
+    }
+
+    #[test]
+    fn a_cluster_that_has_run_keeps_its_id_and_security() {
+        let (plain, mut secured) = (release(1, false), release(1, false));
+        secured.is_secure = true;
+        let mut secret = missing("c");
+        fill_cluster_secret(&mut secret, &secured, false).expect("filled");
+        fill_cluster_secret(&mut secret, &plain, true).expect("not recorded");
+
+        let error = confirm_cluster(&mut secret, &plain, Some("other".to_owned()));
+        assert!(error.expect_err("other").to_string().contains("secret c"));
+        let id = secret.get("cluster-id");
+        confirm_cluster(&mut secret, &plain, id).expect("same");
+
+        fill_cluster_secret(&mut secret, &plain, true).expect("unchanged");
+        let error = fill_cluster_secret(&mut secret, &secured, true).expect_err("fixed");
+        assert!(error.to_string().contains("secure cannot change"));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! `ottla kubernetes` does the work of the Helm chart that a template cannot do. It is hidden,
 //! because only the chart's pods run it.
 //!
-//! - `prepare` runs before an installation or upgrade. It creates the missing secrets, and
-//!   drains the brokers that a smaller StatefulSet will lack.
+//! - `prepare` runs before an installation or upgrade. It checks the properties, creates the
+//!   missing secrets, and drains the brokers that a smaller StatefulSet will lack.
 //! - `finish` runs afterwards. It applies users, topics and ACLs, and unregisters those brokers.
 //! - `zone NODE FILE` writes a machine's zone to a file, for `broker.rack`.
 //!
@@ -27,6 +27,7 @@ use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_client::{Admin, ClientConfig, ClientError};
+use ottla_log::internal::CONFIG_CHECK;
 use ottla_wire::internal::process::executable_path;
 
 use api::Api;
@@ -87,6 +88,10 @@ async fn run_action(session: &mut Session, options: &Options) -> anyhow::Result<
 async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;
+    if let Some(check) = CONFIG_CHECK.get() {
+        release.check_properties(*check)?;
+    }
+
     let current = api.stateful_set(&release.stateful_set).await?;
     let is_running = current["status"]["readyReplicas"].as_i64() > Some(0);
 
@@ -131,11 +136,19 @@ async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> 
             Err(error) => error.to_string(),
         };
         if obstacle != logged {
-            session.warn(format_args!("waiting: {obstacle}"));
+            session.warn(format_args!(
+                "waiting: {obstacle}; if this lasts, see 'kubectl get pods', and describe or read \
+                 the logs of one that is not ready"
+            ));
             logged = obstacle;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
+
+    let running_id = admin.describe_cluster(false).await?.cluster_id;
+    let mut secret = api.secret(&release.cluster_secret).await?;
+    identity::confirm_cluster(&mut secret, release, running_id)?;
+    api.save(&mut secret).await?;
 
     users::apply(&api, &admin, release).await?;
     admin.close();

@@ -1,7 +1,9 @@
 //! What the chart tells its hooks about a release. `templates/hooks.yaml` writes it as JSON.
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use ottla_cli::session::Session;
+use ottla_log::internal::ConfigCheck;
+use ottla_wire::common::properties;
 use serde::Deserialize;
 
 const VARIABLE: &str = "OTTLA_RELEASE";
@@ -16,6 +18,11 @@ pub(super) struct Release {
     /// The secret with the ids and the nodes' passwords.
     pub(super) cluster_secret: String,
     pub(super) has_bucket: bool,
+    pub(super) is_secure: bool,
+    /// The first node's properties file, without the references that only a node can resolve.
+    pub(super) properties: String,
+    /// Whether the user has further settings, in references or variables.
+    pub(super) has_unknown_settings: bool,
     /// `None` if the user or cert-manager provides the certificate.
     pub(super) tls: Option<GeneratedTls>,
     /// Further arguments of `ottla cluster drain` and `decommission`.
@@ -33,6 +40,21 @@ impl Release {
     pub(super) fn from_environment(session: &Session) -> anyhow::Result<Release> {
         serde_json::from_str(session.variable(VARIABLE).unwrap_or_default())
             .with_context(|| format!("{VARIABLE} is missing or malformed"))
+    }
+
+    /// Fails if a node would not start with these properties.
+    pub(super) fn check_properties(&self, check: ConfigCheck) -> anyhow::Result<()> {
+        let settings = properties::parse(&self.properties)?;
+        let Err(error) = check(&settings) else {
+            return Ok(());
+        };
+
+        // An unknown setting may resolve any error but that of a given value.
+        let is_invalid = |key: &String| error.contains(&format!(" for configuration {key}:"));
+        if !self.has_unknown_settings || settings.keys().any(is_invalid) {
+            bail!("{error}; correct the value 'config', and try again");
+        }
+        Ok(())
     }
 }
 
@@ -53,4 +75,26 @@ pub(super) struct User {
     pub(super) secret: String,
     /// A secret of the user's own, from which the password is copied.
     pub(super) password_secret: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn with_unknown_settings_only_a_given_value_is_refused() {
+        let check: ConfigCheck = |_| Err("Invalid value x for configuration a: no".to_owned());
+        for (text, has_unknown_settings, is_refused) in [
+            ("a=x", true, true),
+            ("b=x", true, false),
+            ("b=x", false, true),
+        ] {
+            let release = Release {
+                properties: text.to_owned(),
+                has_unknown_settings,
+                ..Release::default()
+            };
+            assert_eq!(release.check_properties(check).is_err(), is_refused);
+        }
+    }
 }
