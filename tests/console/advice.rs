@@ -57,7 +57,8 @@ fn every_command_in_the_sources_of_advice_runs() {
             .replace("{id}", "2")
             .replace('#', "2")
             .replace("{topics}", " --topic t")
-            .replace("{wanted}", "2");
+            .replace("{wanted}", "2")
+            .replace("min.insync.replicas={}", "min.insync.replicas=1");
         if command.contains("--continuous") {
             let running = Process::start(ottla(&[]).args(command.split(' ').skip(1)).arg("--yes"));
             eventually("it runs", || {

@@ -210,7 +210,8 @@ def unprivileged_user(rig: Rig) -> None:
         rig.sql(suggested_sql(rig, name, "out of order")[choice])
         restart(rig, name)
         rig.expect(f"TABLE {name} ORDER BY id", ["1", "2"])
-        assert not ledger(rig, name)
+        # With the privilege, the row bypasses a key to a table that the sink does not write.
+        expect_ledger(rig, name, *[[(name, None, "skipped-rule")], []][choice])
 
 
 def own_triggers(rig: Rig) -> None:
