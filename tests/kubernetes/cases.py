@@ -381,6 +381,39 @@ def single(site):
     kafka.helm("test", "kafka")
 
 
+def mistakes(site):
+    reader = {"name": "reader", "acls": ["consume topic '*' group \"*\""]}
+    kafka = site.use(Release(replicas=1, users=[reader], topics=[ORDERS]))
+
+    def refused(job, cause, **values):
+        kafka.upgrade(fails=True, **values)
+        assert cause in kafka.kubectl("logs", f"job/kafka-{job}")
+
+    def state():
+        return kafka.uids(), kafka.get("configmap/kafka")["data"]
+
+    kafka.upgrade()
+    kafka.ottla("produce", "shop-orders", pod=0, stdin="lamp\n")
+    assert "lamp" in run("ottla", "consume", "shop-orders", "--command-config", kafka.client_file("reader"))
+
+    before = state()
+    refused("prepare", "Invalid value 3d", config={"log.retention.hours": "3d"})
+    refused("prepare", "secure cannot change", secure=False, users=[])
+    assert state() == before
+
+    # The first revision has fewer partitions, which no topic can return to.
+    kafka.upgrade(topics=[ORDERS | {"partitions": 4}])
+    kafka.helm("rollback", "kafka", "1")
+    [topic] = json.loads(kafka.ottla("topics", "--describe", "--topic", "shop-orders", "--output", "json", pod=0))
+    assert len(topic["partitions"]) == 4
+
+    kafka.helm("uninstall", "kafka")
+    wait_for("the end of the pod", lambda: not kafka.pods(), 120)
+    cluster_id = kafka.secret("kafka-cluster")["cluster-id"]
+    kafka.kubectl("delete", "secret/kafka-cluster")
+    refused("finish", f"has the id {cluster_id}, but the secret kafka-cluster")
+
+
 def manifest(site):
     kafka = site.use(Namespace())
 

@@ -16,7 +16,8 @@ replicas: 3
 # Limits those moves, in bytes per second and broker, such as 50m.
 moveThrottle: ""
 
-# Further properties of all nodes, such as log.retention.hours: 72. They replace the chart's.
+# Further properties of all nodes, such as log.retention.hours: 72. They replace the chart's, but
+# super.users adds to its list.
 config: {}
 
 # Kubernetes does not let an upgrade change these.
@@ -30,12 +31,13 @@ resources:
   requests: {cpu: 250m, memory: 512Mi}
 
 # Whether each controller needs a machine of its own. Further brokers are spread where possible.
+# With fewer than three machines, set this to false.
 separateMachines: true
 # Spreads the pods over topology.kubernetes.io/zone, and sets broker.rack to the zone. The pods get
 # a ClusterRole to read their machine's label.
 zones: false
 
-# With false, there are no TLS, passwords or ACLs.
+# With false, there are no TLS, passwords or ACLs. A cluster cannot change this later.
 secure: true
 
 # By default, the chart creates a CA in the secret NAME-ca, unless you have put your own there, and
@@ -60,10 +62,13 @@ admin:
 users: []
 #  - name: alice
 #    existingSecret: ""
-#    # The arguments of 'ottla acls allow alice'.
+#    # The arguments of 'ottla acls allow alice', with quotes as in a shell.
 #    acls: ["produce,consume topic shop- group shop- --prefixed"]
 
-# The topics of 'ottla topics apply'. A change that may delete records fails the upgrade.
+# The topics of 'ottla topics apply'. Each upgrade removes their settings that are not listed here.
+# A change that may delete records, such as a shorter retention, fails the upgrade. To confirm it,
+# run this, and upgrade again:
+#   kubectl exec NAME-0 -- ottla topics apply /etc/ottla/config/topics.json --execute --yes
 topics: []
 #  - {name: shop-orders, partitions: 6, configs: {retention.ms: 30d}}
 

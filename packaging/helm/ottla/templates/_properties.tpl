@@ -87,7 +87,7 @@ listener.name.{{ $listener }}.scram-sha-{{ . }}.sasl.jaas.config=org.apache.kafk
 {{- end }}
 {{- end }}
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:ottla-node;User:admin
+super.users={{ include "ottla.superUsers" . }}
 {{- end }}
 
 {{- with include "ottla.servicePorts" $root | fromYaml }}
@@ -119,9 +119,16 @@ rsm.config.encryption.key.pairs.k1.private.key.file=/etc/ottla/cluster/bucket.pe
 {{- end }}
 {{- end }}
 
-{{- /* The same, with the properties of the value "config" in the place of the chart's. */}}
+{{- define "ottla.superUsers" -}}
+User:ottla-node;User:admin
+{{- end }}
+
+{{- /* A node's properties, with those of the value "config" in the place of the chart's. */}}
 {{- define "ottla.serverFile" -}}
-{{- $config := (first .).Values.config }}
+{{- $config := (first .).Values.config | default dict | deepCopy }}
+{{- if and (first .).Values.secure (hasKey $config "super.users") }}
+{{- $_ := set $config "super.users" (list (include "ottla.superUsers" .) (get $config "super.users") | compact | join ";") }}
+{{- end }}
 {{- range include "ottla.serverProperties" . | trim | splitList "\n" }}
 {{- if not (hasKey $config (splitList "=" . | first)) }}
 {{ . }}

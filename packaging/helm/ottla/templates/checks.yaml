@@ -2,6 +2,24 @@
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" (include "ottla.name" .)) }}
 {{- fail "the name must begin with a letter, and have at most 40 letters, digits and dashes; set the value 'name'" }}
 {{- end }}
+{{- if not (kindIs "string" (.Values.image.tag | default "")) }}
+{{- fail "image.tag was read as a number; put it in quotes, or use --set-string" }}
+{{- end }}
+{{- if and (hasPrefix "registry.invalid/" .Values.image.repository) (not .Values.image.tag) }}
+{{- fail "this copy of the chart has no default image; add --set image.repository=REGISTRY/ottla,image.tag=TAG" }}
+{{- end }}
+{{- if eq (int .Values.replicas) 2 }}
+{{- fail "replicas must be 1, or 3 and more, because two controllers survive no failure" }}
+{{- end }}
+{{- $fixed := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "log.dir" "log.dirs" "metadata.log.dir" "controller.quorum.voters" "format.cluster.id" "format.initial.controllers" }}
+{{- range $key, $value := .Values.config }}
+{{- if has $key $fixed }}
+{{- fail (printf "the chart decides %s; remove it from config" $key) }}
+{{- end }}
+{{- if kindIs "map" $value }}
+{{- fail (printf `config.%s is nested; write each property as one key, or escape its dots, as in --set 'config.log\.retention\.hours=72'` $key) }}
+{{- end }}
+{{- end }}
 {{- with .Values.external }}
 {{- if ne (empty .type) (empty .host) }}
 {{- fail "outside access needs both external.type and external.host" }}
@@ -18,6 +36,9 @@
 {{- end }}
 {{- $names := list }}
 {{- range .Values.users }}
+{{- if has .name (list "admin" "ottla-node" "ottla-metrics") }}
+{{- fail (printf "the chart creates the user %s itself; remove it from users" .name) }}
+{{- end }}
 {{- if has .name $names }}
 {{- fail (printf "users has %s twice" .name) }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- /*
-"ottla kubernetes prepare" creates the secrets that are missing, and drains the brokers that are
-about to go. "finish" applies users, ACLs and topics. The secrets are no part of the release, so
-every rendering is the same, and an uninstallation keeps them.
+"ottla kubernetes prepare" checks the properties, creates the secrets that are missing, and drains
+the brokers that are about to go. "finish" applies users, ACLs and topics. The secrets are no part
+of the release, so every rendering is the same, and an uninstallation keeps them.
 */}}
 {{- $name := include "ottla.name" . }}
 {{- $release := dict "statefulSet" $name "replicas" (int .Values.replicas) "voters" (include "ottla.voters" . | int) }}
@@ -12,8 +12,9 @@ every rendering is the same, and an uninstallation keeps them.
 {{- $_ := set $release "isSecure" .Values.secure }}
 
 {{- /* Only a node can resolve references, and each service checks its own settings. */}}
+{{- $file := include "ottla.serverFile" (list . 0) }}
 {{- $properties := list }}
-{{- range include "ottla.serverFile" (list . 0) | splitList "\n" }}
+{{- range regexReplaceAll `\$\{directory:/etc/ottla/cluster:\w+-(username|password)\}` $file "hidden" | splitList "\n" }}
 {{- if not (regexMatch `^(#|$|(schema-registry|connect|sql|ui)\.)|\$\{` .) }}
 {{- $properties = append $properties . }}
 {{- end }}
@@ -49,7 +50,12 @@ every rendering is the same, and an uninstallation keeps them.
 {{- end }}
 {{- $users = append $users $user }}
 {{- range .acls }}
-{{- $commands = append $commands (concat (list "acls" "allow" $user.name) (splitList " " . | compact)) }}
+{{- /* Quotes work as in a shell. */}}
+{{- $words := list "acls" "allow" $user.name }}
+{{- range regexFindAll `('[^']*'|"[^"]*"|\S)+` . -1 }}
+{{- $words = append $words (regexReplaceAll `'([^']*)'|"([^"]*)"` . "${1}${2}") }}
+{{- end }}
+{{- $commands = append $commands $words }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -92,14 +98,25 @@ metadata: {{- $metadata | nindent 2 }}
   annotations: {{ toJson $first }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-{{ $step }}}
 subjects: [{kind: ServiceAccount, name: {{ $name }}-{{ $step }}, namespace: {{ quote $.Release.Namespace }}}]
+
+{{- $jobs := list (dict "name" $step "events" (get $hook "helm.sh/hook") "release" $release) }}
+{{- if eq $step "finish" }}
+{{- /* Earlier topics may no longer apply, and a failed rollback would block all upgrades. */}}
+{{- $rollback := dict "name" "rollback" "events" "post-rollback" "release" (omit $release "users" "commands") }}
+{{- $_ := set $rollback.release "users" list }}
+{{- $_ := set $rollback.release "commands" list }}
+{{- $jobs = list (dict "name" $step "events" "post-install,post-upgrade" "release" $release) $rollback }}
+{{- end }}
+{{- range $jobs }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- $metadata | nindent 2 }}
-  annotations: {{ merge (dict "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
+metadata: {{- include "ottla.metadata" (list $ (print "-" .name)) | nindent 2 }}
+  annotations: {{ merge (dict "helm.sh/hook" .events "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
 spec:
   backoffLimit: 2
   activeDeadlineSeconds: 86400
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
       labels: {{- include "ottla.labels" $ | nindent 8 }}
@@ -116,8 +133,9 @@ spec:
           env:
             {{- include "ottla.toolVariables" $ | nindent 12 }}
             - name: OTTLA_RELEASE
-              value: {{ toJson $release | quote }}
+              value: {{ toJson .release | quote }}
           volumeMounts: {{- include "ottla.mounts" $ | nindent 12 }}
       {{- /* Before the first installation, there is nothing to mount. */}}
       volumes: {{- include "ottla.volumes" (list $ (eq $step "prepare")) | nindent 8 }}
+{{- end }}
 {{- end }}
