@@ -22,7 +22,7 @@ class Load:
 
     @contextlib.contextmanager
     def during(self, what, max_wait=None):
-        """Writes 20 records a second while the block runs."""
+        """Writes 20 records per second while the block runs."""
         producer = Producer(self.config | {"enable.idempotence": True, "delivery.timeout.ms": 600_000})
         for partition in range(PARTITIONS):
             producer.produce(TOPIC, "-1", partition=partition)
