@@ -2,6 +2,6 @@ apiVersion: v2
 name: ottla
 description: A secured cluster of ottla, which is compatible with Apache Kafka
 # A release replaces both versions with its own.
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0
 kubeVersion: ">=1.32.0-0"
