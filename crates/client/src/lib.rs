@@ -24,7 +24,7 @@
 //! }
 //! ```
 //!
-//! `docs/rust/client.md` has examples, the equivalents of rdkafka's calls, and the supported paths.
+//! `src/guide/client.md` has examples, the equivalents of rdkafka's calls, and the supported paths.
 //!
 //! # Inside
 //! The command-line tools use this client, and so do brokers when they fetch from a leader or call

@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     pub cache_bytes: usize,
     /// `max.task.idle.ms`. With -1, tasks never wait for an empty partition.
     pub max_task_idle_ms: i64,
-    /// Reproduces the Kafka Streams bugs that docs/rust/streams.md lists.
+    /// Reproduces the Kafka Streams bugs that src/guide/streams.md lists.
     pub compat: bool,
     /// Imitates Java's in-memory stores, which lose more final results than its default, RocksDB.
     pub compat_in_memory: bool,

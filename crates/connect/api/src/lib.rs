@@ -1,4 +1,4 @@
-//! The Kafka Connect plugin API: traits, records and configs. See `docs/rust/connector.md`.
+//! The Kafka Connect plugin API: traits, records and configs. `src/guide/connector.md` explains it.
 //!
 //! A [`SourceConnector`] or [`SinkConnector`] divides its work among tasks. A [`SourceTask`]
 //! returns [`Record`]s, which pass [`Transformation`]s and a [`Converter`] on their way to a topic.

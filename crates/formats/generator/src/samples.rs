@@ -1,4 +1,4 @@
-//! Infers value templates from sample records. `docs/tools/generate.md` states the rules.
+//! Infers value templates from sample records. See `docs/tools/produce.md`.
 
 use bigdecimal::{BigDecimal, Signed, Zero};
 use indexmap::{IndexMap, IndexSet};

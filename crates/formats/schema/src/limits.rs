@@ -1,4 +1,4 @@
-//! Upper limits on the size and cost of schemas and records. See `docs/registry/limits.md`.
+//! Upper limits on the size and cost of schemas and records. See `docs/reference/limits.md`.
 
 use crate::model::{Dependency, SchemaError};
 

@@ -3,10 +3,10 @@
 //! A [`Serializer`] converts Rust values to record bytes tagged with the registry id of their
 //! [`Schema`], and a [`Deserializer`] converts them back. Both use a [`RegistryClient`] and are
 //! wire-compatible with Confluent's clients. Applications use this crate as `ottla::serdes`. See
-//! `docs/rust/serializers.md` for examples.
+//! `src/guide/serializers.md` for examples.
 //!
 //! Invariant: records and schemas are untrusted. They cannot make a deserializer exceed the memory,
-//! stack and request limits in `docs/rust/serializers.md`.
+//! stack and request limits in `src/guide/serializers.md`.
 
 // The public API.
 mod client;

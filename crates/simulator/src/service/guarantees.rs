@@ -1,4 +1,4 @@
-//! The operations that must be available under the current faults (`docs/broker/durability.md`).
+//! The operations that must be available under the current faults (`docs/reference/failures.md`).
 //!
 //! A broker is healthy for a partition if it is running, is neither paused nor isolated, and its
 //! metadata disk and that partition's disk work and have not failed since startup.

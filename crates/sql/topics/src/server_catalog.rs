@@ -1,7 +1,7 @@
 //! Decides whether a statement runs on the topics, or on a server that the user has not named.
 //!
 //! Invariant: the route is chosen before the statement runs, and a rejection never changes it.
-//! docs/sql/shell.md states the rule.
+//! docs/sql/ad-hoc.md states the rule.
 
 use ottla_java::json::Json;
 use ottla_sql_formats::Format;

@@ -1,7 +1,7 @@
 //! The DSL operators. Each is a closure that passes typed records directly downstream.
 //!
 //! Semantics follow Java's `org.apache.kafka.streams.kstream.internals`. `settings.compat` also
-//! reproduces the Java bugs listed in docs/rust/streams.md.
+//! reproduces the Java bugs listed in src/guide/streams.md.
 
 pub(crate) mod aggregate;
 mod foreign_key;

@@ -1,5 +1,5 @@
 //! Incremental snapshots: re-reads a table in key-ordered chunks while streaming continues. See
-//! `docs/connect/connectors/snapshots.md`.
+//! `docs/connect/connectors/cdc.md`.
 //!
 //! Requests and `signals` fill the `queue`, which is stored in the offset. `chunks` reads each
 //! chunk in the background with a [`Reader`], while the `window` tracks concurrent changes.

@@ -1,4 +1,4 @@
-//! Broker-side schema validation of produced records. See `docs/broker/schema-validation.md`.
+//! Broker-side schema validation of produced records. See `docs/registry/first-steps.md`.
 //!
 //! | File | Purpose |
 //! |---|---|

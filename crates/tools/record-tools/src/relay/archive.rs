@@ -1,4 +1,4 @@
-//! Reads the file that `ottla copy --to-file` writes. `docs/tools/copy.md` has its format.
+//! Reads the file that `ottla copy --to-file` writes. See `docs/reference/formats.md`.
 //!
 //! Invariant: version 1 files stay readable; `tests/released/copy` has a sample.
 //! Invariant: the whole file is verified before its first record is returned.

@@ -4,7 +4,7 @@
 //! A [`Source`] yields batches with their original offsets. A [`Sink`] stores them unchanged in a
 //! file ([`archive`]), or repacks them (`pack`) and writes them to a topic exactly once
 //! (`topic_sink`). The copy's [`Journal`] also translates offsets. A [`Period`] limits a source to
-//! a time range. The file format is in `docs/tools/copy.md`.
+//! a time range. The file format is in `docs/reference/formats.md`.
 //!
 //! Invariant: errors are handled like a crash restart: the source resumes at the sink's position.
 
