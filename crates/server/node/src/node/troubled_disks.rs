@@ -2,7 +2,7 @@
 //! other in-sync replicas can take over. No election can choose a withdrawn replica.
 //!
 //! Invariant: nothing changes if the disks of all replicas are in trouble.
-//! Invariant: an unresponsive leader first lets its followers fetch what it has acknowledged.
+//! Invariant: an unresponsive leader stays until its followers have what it has acknowledged.
 //! Invariant: this task takes no lock that a hung disk can hold.
 //!
 //! Differs: Kafka fails a full directory until a restart, and does not notice a hung one.
@@ -33,9 +33,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 const HAND_OVER_MS: u64 = 8000;
 /// The same, if the new leader would reject `acks=all` writes for lack of in-sync replicas.
 const HAND_OVER_BELOW_MIN_ISR_MS: u64 = 20_000;
-/// The same, if the new leader could lack acknowledged records. By default, an in-sync follower is
-/// at most 30 seconds behind.
-const HAND_OVER_WITH_LOSS_MS: u64 = 40_000;
+/// The same, if the new leader could lack acknowledged records. Kafka waits for a hung disk, and
+/// so keeps them. A full disk is unusable at once, as in Kafka.
+const NEVER_MS: u64 = u64::MAX;
 /// Long enough for the watchdog to notice that a stall has ended.
 const WATCHDOG_DELAY: Duration = Duration::from_millis(300);
 /// The metadata counts as stale if the log is rejected in this many checks despite the held space.
@@ -207,7 +207,7 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
         match healthy {
             0 => false,
             _ if !is_fenced && partition.would_lose_records(&log, &registration) => {
-                is_affected(partition, HAND_OVER_WITH_LOSS_MS)
+                is_affected(partition, NEVER_MS)
             }
             _ if healthy >= min_isr || is_fenced => is_affected(partition, HAND_OVER_MS),
             _ => {
