@@ -28,7 +28,10 @@ fn fit_to_one_broker(batches: &mut [Vec<CreatableTopic>]) {
     let mut lowered = Vec::new();
     for topic in batches.iter_mut().flatten() {
         let mut is_lowered = topic.replication_factor > 1;
-        topic.replication_factor = topic.replication_factor.min(1);
+        // The default replication factor may be higher too.
+        if topic.assignments.is_empty() {
+            topic.replication_factor = 1;
+        }
 
         for config in &mut topic.configs {
             if config.name == "min.insync.replicas" && config.value.as_deref() != Some("1") {
@@ -196,5 +199,21 @@ impl StartupTopics {
             }
         }
         Ok(obstacle)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_broker_does_not_use_the_default_replication_factor() {
+        let mut batches = [vec![CreatableTopic {
+            replication_factor: -1,
+            ..Default::default()
+        }]];
+
+        fit_to_one_broker(&mut batches);
+        assert_eq!(batches[0][0].replication_factor, 1);
     }
 }
