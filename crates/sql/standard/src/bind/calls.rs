@@ -16,7 +16,7 @@ use crate::function::Function;
 use crate::functions::{differences, is_table_function, table_function};
 use crate::operators::decimals::{self, ANY_DECIMAL};
 use crate::operators::epoch_times::{as_epoch_count, epoch_digits};
-use crate::operators::{field, may_be_inexact, sort_key, to_timestamp};
+use crate::operators::{field, may_be_inexact, sort_key, to_timestamp, typed_time_of_day};
 use crate::plan::{AggregateCall, Op};
 use crate::types::Type;
 
@@ -202,8 +202,12 @@ impl Binder<'_> {
                 *key = sort_key(key.clone());
             }
             ("SUM" | "AVG", [value]) => *value = as_epoch_count(value.clone()),
+            ("MEDIAN" | "QUANTILE_CONT", [value, ..]) => *value = typed_time(value.clone(), name)?,
             ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
+        }
+        if let ("PERCENTILE_CONT" | "QUANTILE_CONT", [key]) = (name, &mut within[..]) {
+            key.value = typed_time(key.value.clone(), name)?;
         }
         if let ("MIN" | "MAX" | "MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [.., key])
         | ("TOPK" | "TOPKDISTINCT", [key, ..]) = (name, &mut arguments[..])
@@ -421,5 +425,16 @@ impl Binder<'_> {
             .collect::<SqlResult<_>>()?;
         rows.plan.push(Op::Compute(columns));
         Ok(())
+    }
+}
+
+/// Converts a time that is held as text to a type that can be interpolated. Other values are
+/// unchanged.
+fn typed_time(value: Expr, function: &str) -> SqlResult<Expr> {
+    let value = typed_time_of_day(value)?;
+    if value.ty.is_time_text() {
+        to_timestamp(value, function)
+    } else {
+        Ok(value)
     }
 }
