@@ -297,6 +297,36 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
 }
 
 #[tokio::test]
+async fn a_preamble_as_wide_as_the_table_causes_a_warning() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let table = "name,score\nann,1\nbob,2\ncy,3\n";
+
+    for (preamble, line) in [
+        ("Exported,3 March\n", 2),
+        ("Report,Sales,\n", 2),
+        ("Exported,3 March\n\nBy,me\n", 4),
+    ] {
+        let input = format!("{preamble}{table}");
+        let (_, messages) = preview_csv(&broker, "", &input).await;
+        let flag = format!("--header-line {line}");
+        assert!(messages.contains(&flag), "{input}: {messages}");
+
+        let clean = preview_csv(&broker, "", table).await;
+        assert_eq!(preview_csv(&broker, &flag, &input).await, clean);
+    }
+
+    for (flags, input) in [
+        ("", "name,score\nann,none\nbob,2\ncy,3\n"),
+        ("", "name,q1\nann,\nbob,2\ncy,3\n"),
+        ("", "name,line2\nann,x\nbob,y\ncy,z\ndi,4\n"),
+        ("--header-line 1", "name,q1\nann,none\nbob,2\ncy,3\n"),
+    ] {
+        assert_eq!(preview_csv(&broker, flags, input).await.1, "", "{input}");
+    }
+}
+
+#[tokio::test]
 async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);

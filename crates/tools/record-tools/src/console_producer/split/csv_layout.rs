@@ -39,6 +39,8 @@ pub(super) struct Layout {
     is_ambiguous: bool,
     /// Whether the header lacks a cell above the first column, as R's `write.table` writes it.
     pub(super) has_row_names: bool,
+    /// The index of a row after the header that looks more like column names than the header does.
+    pub(super) likely_header: Option<usize>,
 }
 
 pub(super) fn reader<R: Read>(input: R, separator: u8) -> Reader<R> {
@@ -194,6 +196,7 @@ fn score_separator(
         title_rows,
         is_ambiguous,
         has_row_names,
+        likely_header: likely_header(table).filter(|_| may_have_title),
     };
     (width > 1 && is_table).then_some(((matching_rows, width), layout))
 }
@@ -221,6 +224,20 @@ fn has_row_names(sample: &[u8], separator: u8, table: &[ByteRecord]) -> bool {
         && !starts_with_names(rows)
 }
 
+/// Finds the column names below a preamble that is as wide as the table. Such a preamble has a date
+/// or a number, or is padded with empty cells, and the names are the last row without digits.
+fn likely_header(table: &[ByteRecord]) -> Option<usize> {
+    let (first, rows) = table.split_first()?;
+    let is_preamble = has_digits(first) || filled_cells(first) < first.len();
+    let index = rows.iter().rposition(|row| !has_digits(row))?;
+
+    // Most rows of a table with few numbers lack digits.
+    let has_data = rows.len() - index > index + 2;
+    let are_names =
+        rows[index] != *first && filled_cells(&rows[index]) == rows[index + 1..].first()?.len();
+    (is_preamble && has_data && are_names).then_some(index)
+}
+
 /// Returns whether `title` is clearly not the header: either it is padded with separators, as in
 /// spreadsheets, or the next row looks like column names rather than data.
 fn is_clearly_title(title: &ByteRecord, table: &[ByteRecord]) -> bool {
@@ -233,6 +250,9 @@ fn is_clearly_title(title: &ByteRecord, table: &[ByteRecord]) -> bool {
 
 /// Returns whether the first row is the only one without digits.
 fn starts_with_names(table: &[ByteRecord]) -> bool {
-    let has_digits = |row: &ByteRecord| row.as_slice().iter().any(u8::is_ascii_digit);
     !has_digits(&table[0]) && table[1..].iter().all(has_digits)
+}
+
+fn has_digits(row: &ByteRecord) -> bool {
+    row.as_slice().iter().any(u8::is_ascii_digit)
 }

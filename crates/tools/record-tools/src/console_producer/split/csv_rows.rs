@@ -86,7 +86,16 @@ pub(super) fn split(
 
     // Only the last row can be a row of totals, so each row overwrites this.
     let mut totals_line = None;
+    let (header_line, mut index) = (line, 0);
     while let Some(line) = rows.next(&mut cells)? {
+        if has_header && layout.likely_header == Some(index) {
+            rows.push(Item::Warning(format!(
+                "line {line} looks like column names, but line {header_line} is used as the \
+                 header; if that is a preamble, add --header-line {line}"
+            )));
+        }
+        index += 1;
+
         totals_line = ["total", "totals", "grand total", "sum"]
             .iter()
             .any(|word| cells[0].eq_ignore_ascii_case(word))
