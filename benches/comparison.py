@@ -96,6 +96,14 @@ def report(method: str, rows: Sequence[Row], kinds: Sequence[str]) -> str:
     return f"{method}\n\n{table(rows, kinds)}" + (f"\nRejected rows:\n{rejected}" if rejected else "")
 
 
+def replay_row(performance: str) -> str:
+    """Returns the README's row for the latency beside a replay, which benches/disk-latency measures."""
+    found = re.search(r"^\| Four consumers replay old records \| (\S+) / \S+ \| (\S+) /", performance, re.MULTILINE)
+    if not found:
+        raise SystemExit("the performance page lacks the latency beside a replay, so nothing is written")
+    return f"| End-to-end latency while consumers replay old records, p99, ms | {found[1]} | {found[2]} |\n"
+
+
 def publish(root: Path, method: str, rows: Sequence[Row]) -> None:
     """Writes between the markers of the README and of the performance page, or of neither."""
     kinds = ["ottla", "apache"]
@@ -104,9 +112,10 @@ def publish(root: Path, method: str, rows: Sequence[Row]) -> None:
     if len(chosen) < 4:
         raise SystemExit("too many rows were rejected, so nothing is written; run it on a quiet machine")
     headlines = [it for it in rows if it.name in chosen]
+    performance = root / "docs/reference/performance.md"
     texts = {
-        root / "README.md": table(headlines, kinds, with_spread=False),
-        root / "docs/reference/performance.md": report(method, rows, kinds),
+        root / "README.md": table(headlines, kinds, with_spread=False) + replay_row(performance.read_text()),
+        performance: report(method, rows, kinds),
     }
     pages = {}
     for path, text in texts.items():

@@ -146,6 +146,11 @@ class Pages(unittest.TestCase):
             self.assertEqual(old.split("<!-- side-by-side -->")[0], new.split("<!-- side-by-side -->")[0])
             self.assertEqual(old.split("<!-- end -->")[1], new.split("<!-- end -->")[1])
 
+    def test_the_readme_repeats_the_latency_beside_a_replay(self):
+        row = comparison.replay_row(self.pages[1].read_text())
+        self.assertIn(row, self.pages[0].read_text())
+        self.assertIn(f"| 777 | 888 |\n{row}", self.publish()[0])
+
     def test_too_few_rows_change_no_page(self):
         before = [it.read_text() for it in self.pages]
         with self.assertRaisesRegex(SystemExit, "nothing is written"):
