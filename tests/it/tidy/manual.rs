@@ -1,4 +1,4 @@
-//! Checks that every manual page is reachable and has no broken links.
+//! Checks the manual: every page is reachable, no link is broken, and no part exceeds its budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,6 +7,25 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::{files_below, root};
+
+/// The most words that each part of `docs/README.md` may have, with code and table borders.
+const WORD_BUDGETS: [(&str, usize); 9] = [
+    ("Start", 3_400),
+    ("Tools", 9_300),
+    ("Production", 12_000),
+    ("Other security", 4_700),
+    ("Schema Registry", 2_600),
+    ("Connect", 17_300),
+    ("SQL", 5_700),
+    ("Rust", 2_600),
+    ("Reference", 17_000),
+];
+
+fn pages_for_users() -> Vec<PathBuf> {
+    let mut pages = files_below(&root().join("docs"), "md");
+    pages.retain(|page| !page.starts_with(root().join("docs/internals")));
+    pages
+}
 
 /// Returns a page's lines outside code blocks.
 fn prose(page: &Path) -> Vec<String> {
@@ -102,12 +121,73 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn the_table_of_contents_has_every_page() {
-    let summary = root().join("docs/SUMMARY.md");
-    let listed: Vec<PathBuf> = links(&summary).into_iter().map(|(file, _)| file).collect();
+fn the_indexes_list_every_page() {
+    let indexes = ["docs/README.md", "docs/internals/README.md"].map(|name| root().join(name));
+    let listed: Vec<PathBuf> = indexes
+        .iter()
+        .flat_map(|index| links(index))
+        .map(|(file, _)| file)
+        .collect();
+
     let mut pages = files_below(&root().join("docs"), "md");
-    pages.retain(|page| *page != summary && !listed.contains(page));
-    assert!(pages.is_empty(), "add these to docs/SUMMARY.md: {pages:?}");
+    pages.retain(|page| !indexes.contains(page) && !listed.contains(page));
+    assert!(pages.is_empty(), "add these to {indexes:?}: {pages:?}");
+}
+
+#[test]
+fn each_part_stays_within_its_budget() {
+    let index = root().join("docs/README.md");
+    let mut words = BTreeMap::<String, usize>::new();
+    let mut part = String::new();
+    for line in prose(&index) {
+        if let Some(heading) = line.strip_prefix("## ") {
+            part = heading.to_owned();
+        } else if let Some((_, rest)) = line.strip_prefix("- [").and_then(|it| it.split_once("]("))
+        {
+            let (path, _) = rest.split_once(')').expect("a link");
+            let page = std::fs::read_to_string(index.with_file_name(path)).expect("a page");
+            *words.entry(part.clone()).or_default() += page.split_whitespace().count();
+        }
+    }
+
+    // These pages grow with the number of settings, functions and releases.
+    words.remove("Lists");
+    for (part, budget) in WORD_BUDGETS {
+        let count = words.remove(part).expect("a part of the index");
+        assert!(
+            count <= budget,
+            "'{part}' has {count} words, and may have {budget}; rewrite what your change outdates"
+        );
+    }
+    assert!(words.is_empty(), "these parts have no budget: {words:?}");
+}
+
+#[test]
+fn only_the_changelog_names_earlier_releases() {
+    let current = env!("CARGO_PKG_VERSION");
+    let release = Regex::new(
+        r"(?:^|[^\w.-])(0\.\d\.0)(?:$|[^\w.]|\.(?:$|\s))|\b(3fbdede|b98e06e|a6ca858b|14e39628|c0067251)",
+    )
+    .expect("valid");
+
+    let mut found = Vec::new();
+    for page in pages_for_users() {
+        for line in prose(&page) {
+            let names_release = release
+                .captures_iter(&line)
+                .any(|it| it.get(1).is_none_or(|version| version.as_str() != current));
+            found.extend(names_release.then(|| format!("{}: {line}", page.display())));
+        }
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn pages_for_users_do_not_link_to_internals() {
+    let is_internal = |file: &Path| file.iter().any(|part| part == "internals");
+    let mut pages = pages_for_users();
+    pages.retain(|page| links(page).iter().any(|(file, _)| is_internal(file)));
+    assert!(pages.is_empty(), "{pages:?}");
 }
 
 #[test]
