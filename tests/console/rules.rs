@@ -1,4 +1,4 @@
-//! Tests the eight rules in docs/tools/console-server.md against every route.
+//! Tests the eight rules in docs/internals/testing/console.md against every route.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
