@@ -1,5 +1,5 @@
 //! A worker with two connectors of its own. The source counts, and the sink keeps each key's last
-//! value in a file. docs/rust/connector.md explains them.
+//! value in a file. src/guide/connector.md explains them.
 
 use std::path::PathBuf;
 use std::time::Duration;

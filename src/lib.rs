@@ -2,9 +2,10 @@
 //! with its own client core.
 //!
 //! # For programs
-//! [`library`] (`docs/rust/client.md`) is the guide, with examples. Programs use [`client`],
-//! [`protocol`], and [`broker::TemporaryBroker`] or [`broker::server::Server`] to embed a broker.
-//! [`streams`] (`docs/rust/streams.md`) computes on topics.
+//! [`library`] is the guide, with examples. Programs use [`client`], [`protocol`], and
+//! [`broker::TemporaryBroker`] or [`broker::server::Server`] to embed a broker. [`streams`]
+//! computes on topics; see [`streams_guide`] and [`streams_running_guide`]. The other guides are
+//! [`serializers`], [`rdkafka_guide`] and [`connector_guide`].
 //!
 //! Every path that a release has made public keeps working, so the boundary is kept narrow:
 //! - A new item is private unless programs need it. If another crate of the workspace needs it, it
@@ -62,26 +63,43 @@ pub mod security {
     pub use ottla_security::{allow_commands, secret, security_protocol, settings, tls};
 }
 
-// Only rustdoc sees this module. It shows the page, and runs the page's examples as tests.
+// Only rustdoc sees these modules. It shows the guides, and runs their examples as tests.
 #[cfg(any(doc, doctest))]
-#[doc = include_str!("../docs/rust/client.md")]
+#[doc = include_str!("guide/client.md")]
 pub mod library {}
 
 #[cfg(any(doc, doctest))]
-#[doc = include_str!("../docs/rust/serializers.md")]
+#[doc = include_str!("guide/serializers.md")]
 pub mod serializers {}
+
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("guide/rdkafka.md")]
+pub mod rdkafka_guide {}
+
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("guide/streams.md")]
+pub mod streams_guide {}
+
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("guide/streams-running.md")]
+pub mod streams_running_guide {}
+
+#[cfg(any(doc, doctest))]
+#[doc = include_str!("guide/connector.md")]
+pub mod connector_guide {}
+
+// The examples of these pages of the manual are tests too.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/rust/client.md")]
+mod client_page {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/rust/streams.md")]
-mod streams_guide {}
-
-#[cfg(doctest)]
-#[doc = include_str!("../docs/rust/streams-topics.md")]
-mod streams_topics_guide {}
+mod streams_page {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/start/testing.md")]
-mod testing_guide {}
+mod testing_page {}
 
 pub mod connect;
 pub mod registry;

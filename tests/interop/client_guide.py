@@ -1,4 +1,7 @@
-"""Runs the programs of docs/start/clients.md, with and without `--secure`. Only the port differs."""
+"""Runs the programs of docs/start/clients.md, with and without security.
+
+One node with `--secure` stands in for the three machines, so the addresses and the CA's path differ.
+"""
 
 import os
 import re
@@ -58,7 +61,8 @@ def run_example(suite, name, language, is_secure):
     folder = Path(suite.folder(name))
     folder.mkdir()
     broker = SecuredOttla(suite, f"{name}-broker", folder / "certs") if is_secure else Ottla(suite, f"{name}-broker")
-    page = PAGE.read_text().replace("localhost:9092", broker.bootstrap)
+    page, _ = PAGE.read_text().split("\n## Flink\n")
+    page = page.replace("localhost:9092", broker.bootstrap).replace("cluster/admin/", "certs/users/admin/")
 
     def blocks(tag):
         return re.findall(rf"```{tag}\n(.*?)```", page, re.DOTALL)
@@ -72,8 +76,10 @@ def run_example(suite, name, language, is_secure):
         command = language(suite, folder, program, security if is_secure else "")
         if is_secure:
             [setup] = blocks("sh")
-            env["KAFKA_PASSWORD"] = run("bash", "-ec", f"{setup}printenv KAFKA_PASSWORD").splitlines()[-1]
+            login = ["-b", broker.bootstrap, "--command-config", "certs/users/admin/client.properties"]
+            run("ottla", "profile", "create", "admin", *login)
             env["KAFKA_PROFILE"] = "admin"
+            env["KAFKA_PASSWORD"] = run("bash", "-ec", f"{setup}printenv KAFKA_PASSWORD").splitlines()[-1]
         else:
             [transcript] = blocks("console")
             setup, expected = transcript.removeprefix("$ ").split("\n", 1)

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/connect/first-steps.md and docs/rust/connector.md as they stand there. Only the ports differ."""
+"""Runs the commands of docs/connect/first-steps.md and src/guide/connector.md as they stand there. Only the ports differ."""
 
 import json
 import os
@@ -60,7 +60,7 @@ def first_pipeline(suite):
 
 
 def own_connector(suite):
-    broker, page = Ottla(suite, "guide-broker"), Page(suite, "rust/connector.md", {})
+    broker, page = Ottla(suite, "guide-broker"), Page(suite, "../src/guide/connector.md", {})
     words = [suite.example("own_connector"), "--bootstrap-server", broker.bootstrap, "--port", str(page.port)]
     worker = suite.start(words, f"{page.dir}.log", page.env)
     wait_for(lambda: connects(page.port) and "ready" in Path(f"{page.dir}.log").read_text(), "the worker")

@@ -51,7 +51,7 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
     ] {
         assert_contains(&metrics, sample);
     }
-    let manual = include_str!("../../docs/rust/streams-running.md");
+    let manual = include_str!("../../docs/rust/streams.md");
     for name in metrics.lines().filter_map(|line| {
         line.strip_prefix("# TYPE ottla_streams_")?
             .split(' ')

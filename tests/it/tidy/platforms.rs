@@ -1,4 +1,4 @@
-//! Checks for code that compiles on macOS but misbehaves there. See `docs/start/platforms.md`.
+//! Checks for code that compiles on macOS but misbehaves there. See `docs/start/install.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
