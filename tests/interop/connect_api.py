@@ -1,6 +1,6 @@
 """Connect's REST API: the same requests to Apache's worker and to ours, compared field by field.
 
-`comparable` removes the differences that docs/connect/differences.md lists, and nothing else. The
+`comparable` removes the differences that docs/reference/differences.md lists, and nothing else. The
 other tests run our actions on Apache's worker, and forward requests over TLS with a login.
 """
 

@@ -157,7 +157,7 @@ ROUTES = [("(.*)", "x-$1"), (r"db\.(?<rest>.*)", "${rest}_$0"), ("db", "x"), ("(
           (r"\Qdb.\E(\p{Lower}+)-\d", "$1"), (".*", "$1"), (".*", "$"), ("[", "x")]
 CASTS = [(of("double"), "-300.7 1e18 0.5"), (of("float"), "0.1"), (of("int64"), "4294967425"), (of("boolean"), "true"), (of("bytes"), '"AQID"'),
          (TEXT, '"+12" "300" "1.5f" "TRUE"'), (DECIMAL, "-1234.56"), (DATE, "20000"), (TIME, "5"), (STAMP, "1767139200123")]
-# As floats, these are printed with more digits than they need. docs/connect/differences.md says so.
+# As floats, these are printed with more digits than they need. docs/reference/differences.md says so.
 LONGER_IN_JAVA_17 = ("1e18", "1767139200123")
 PARSED = {
     "yyyy-MM-dd": ["2020-02-30", "2020-1-2 rest", "0001-01-01", "1582-10-10", "20-01-01", "2020/01/01", "", " 2020- 1-1", "-5-01-01"],

@@ -89,7 +89,7 @@ const ACTIONS: [Action; 16] = [
     },
     Action {
         name: "ledger",
-        about: "Show changes that a CDC connector missed",
+        about: "Show data that a connector changed or missed",
         operands: "CONNECTOR [TABLE...]",
         flags: &["clear"],
     },
