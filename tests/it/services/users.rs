@@ -1,4 +1,4 @@
-//! Runs docs/security/team.md, and tests users, profiles and roles on the node that it sets up.
+//! Runs docs/broker/one-node.md, and tests users, profiles and roles on the node that it sets up.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ struct Team {
     dir: tempfile::TempDir,
     /// The addresses that replace those with [`PORTS`].
     addresses: [String; 5],
-    /// The page's blocks of commands.
+    /// The unit's command, and then the blocks of commands of one-node.md and users.md.
     steps: Vec<String>,
 }
 
@@ -30,7 +30,13 @@ impl Team {
             tempfile::tempdir().expect("a directory"),
             PORTS.map(|_| free_address().to_string()),
         );
-        let mut page = include_str!("../../../docs/security/team.md").replace("/srv/", "");
+        let mut page = concat!(
+            include_str!("../../../docs/broker/one-node.md"),
+            include_str!("../../../docs/broker/users.md")
+        )
+        .replace("ini\n[Service]\nExecStart=\nExecStart=", "sh\n")
+        .replace("/var/lib/ottla-state/", "")
+        .replace("/var/lib/ottla", "kafka");
         for (port, address) in PORTS.iter().zip(&addresses) {
             page = page.replace(&format!("kafka.example.com:{port}"), address);
         }
@@ -176,7 +182,7 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
         &mut team.shell(&(server + " --override ksql.service.id=other")),
         "ready on",
     ));
-    team.ok(&team.steps[4]);
+    team.ok(&format!("export KAFKA_PROFILE=admin\n{}", team.steps[4]));
     wait_until("the old password is rejected", || {
         team.open_ports("alice", &password) == 0
     });

@@ -1,5 +1,5 @@
 # Prometheus' alert rules for ottla. Scrape all nodes of a cluster, its controllers too, under one
-# job of their own. No rule needs the series of single partitions. docs/broker/metrics.md has the rest.
+# job of their own. No rule needs the series of single partitions. docs/broker/monitoring.md has the rest.
 groups:
   - name: ottla
     rules:

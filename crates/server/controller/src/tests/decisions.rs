@@ -419,7 +419,7 @@ fn every_decision_kind_is_logged_and_documented() {
     check_broker_lifecycle_logs(&mut log);
     check_topic_and_config_logs(&mut log);
     check_permission_logs(&mut log);
-    let manual = include_str!("../../../../../docs/broker/logging.md");
+    let manual = include_str!("../../../../../docs/broker/monitoring.md");
     for words in WORDS {
         assert!(
             log.texts
@@ -430,7 +430,7 @@ fn every_decision_kind_is_logged_and_documented() {
         );
         assert!(
             manual.contains(&format!("`{words}`")),
-            "docs/broker/logging.md lacks `{words}`"
+            "docs/broker/monitoring.md lacks `{words}`"
         );
     }
 }
