@@ -311,15 +311,15 @@ def long_keys(rig: Rig) -> None:
 
 
 def example_of_the_manual(rig: Rig) -> None:
-    """The two configs of the page copy an ordinary table, and leave both ledgers empty."""
-    page = Path(ROOT, "docs/connect/connectors/debezium-sink.md").read_text()
+    """The first two configs of the page copy an ordinary table, and leave both ledgers empty."""
+    page = Path(ROOT, "docs/connect/connectors/jdbc.md").read_text()
     page = page.replace("5432", str(rig.server.port)).replace("=secret", f"={rig.server.password}")
     rig.sql(
         "CREATE DATABASE copy; CREATE TABLE orders (id serial PRIMARY KEY, price numeric DEFAULT 1,"
         "paid timestamptz DEFAULT now(), lasts interval, note text DEFAULT 'none', tags text[]);"
         "INSERT INTO orders VALUES (9)"
     )
-    for block in re.findall(r"```properties\n(.*?)```", page, re.DOTALL):
+    for block in re.findall(r"```properties\n(.*?)```", page, re.DOTALL)[:2]:
         config = dict(line.split("=", 1) for line in block.splitlines())
         rig.worker.run(config["name"], config)
 

@@ -137,13 +137,13 @@ def copy_and_follow(rig):
 
 
 def example_of_the_manual(rig):
-    """The two configs of the page copy a collection, and follow its changes."""
+    """The first two configs of the page copy a collection, and follow its changes."""
     page = Path(ROOT, "docs/connect/connectors/mongodb.md").read_text()
     page = page.replace("mongodb://localhost:27017", rig.mongo.uri)
     rig.mongo.script("""
         db.orders.insert_many([{"_id": 1, "price": 10, "paid": None}, {"_id": 2}, {"n": Int64(3)}])
     """)
-    blocks = re.findall(r"```properties\n(.*?)```", page, re.DOTALL)
+    blocks = re.findall(r"```properties\n(.*?)```", page, re.DOTALL)[:2]
     configs = [dict(line.split("=", 1) for line in block.splitlines()) for block in blocks]
     for config in configs:
         rig.worker.run(config["name"], config)

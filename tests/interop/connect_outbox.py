@@ -7,13 +7,15 @@ from connect_postgres import Scene, config
 from harness import ROOT, sh, wait_for
 from harness.connect import path_of
 
-PAGE = Path(ROOT, "docs/connect/connectors/outbox.md")
+PAGE = Path(ROOT, "docs/connect/connectors/cdc.md")
+HEADING = "## Publish messages from an outbox table"
 ORDER = "00000000-0000-0000-0000-00000000000{}"
 JSON = "org.apache.kafka.connect.json.JsonConverter"
 
 
 def block(language):
-    return re.search(f"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)[1]
+    section = PAGE.read_text().split(HEADING)[1]
+    return re.search(f"```{language}\n(.*?)```", section, re.DOTALL)[1]
 
 
 def insert(number, payload):

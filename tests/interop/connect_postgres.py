@@ -717,7 +717,7 @@ def tls(suite):
         it.worker.run("by-der", config(it.server, "der", **checked, **client))
 
 
-#: Where our events differ from Debezium's on purpose. docs/connect/connectors/postgres.md lists the reasons.
+#: Where our events differ from Debezium's on purpose. docs/reference/differences.md lists the reasons.
 KNOWN = [
     # Its snapshot garbles dates before Christ and infinite ones. Ours are those of its stream.
     r"optional\[[123]\]\.value\.payload(\.after)?\.c_date:",
