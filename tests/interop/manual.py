@@ -1,6 +1,7 @@
 """Runs the procedures of the manual's PAGES as they are written, on clusters under load.
 
-A line `# On kafka-2:` in a block says whose files and service the commands after it mean.
+`ssh -t kafka-2`, or a line `# On kafka-2:`, says whose files and service a command means. The nodes
+are formatted by hand and have no TLS; three_machines.py tests those of `ottla cluster init`.
 """
 
 import json
@@ -9,7 +10,6 @@ import re
 import shutil
 import signal
 import subprocess
-import tarfile
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -17,40 +17,55 @@ from pathlib import Path
 from harness import ROOT, wait_for
 from machines import TOPIC, Load, Machine, environment
 
-PAGES = [f"docs/broker/{name}.md" for name in ("operations", "scaling", "upgrade", "recovery")]
-EXAMPLE = "The cluster of the examples"
+PAGES = ["docs/broker/scaling.md", "docs/broker/upgrade.md", "docs/reference/failures.md"]
 PROGRAM = "/usr/local/bin/ottla"
 PROPERTIES = "/etc/ottla/server.properties"
 STATIC = "controller.quorum.voters=1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093"
+NODE = """\
+process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://:9092,CONTROLLER://:9093
+advertised.listeners=PLAINTEXT://kafka-1:9092,CONTROLLER://kafka-1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.bootstrap.servers=kafka-1:9093,kafka-2:9093,kafka-3:9093
+metadata.log.dir=/var/lib/ottla/metadata
+log.dirs=/var/lib/ottla/disk-1,/var/lib/ottla/disk-2
+metrics.listener=kafka-1:9404
+default.replication.factor=3
+min.insync.replicas=2
+"""
 
 
 def read_blocks():
-    """Returns the code blocks under each heading of the pages."""
+    """Returns the commands of the blocks under each heading, and which blocks are procedures."""
     text = "".join(Path(ROOT, page).read_text() for page in PAGES)
-    blocks, heading = {}, None
-    for found in re.finditer(
-        r"^#+ ([^\n]+)|^ *```\w*\n(.*?)^ *```", text, re.MULTILINE | re.DOTALL
-    ):
+    blocks, procedures, heading = {}, set(), None
+    for found in re.finditer(r"^#+ ([^\n]+)|^```(\w*)\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
         if found[1]:
             heading = found[1]
+            continue
+        earlier = blocks.setdefault(heading, [])
+        if found[2] == "sh":
+            procedures.add((heading, len(earlier)))
+            earlier.append(found[3])
         else:
-            blocks.setdefault(heading, []).append(found[2])
-    return blocks
+            earlier.append("\n".join(re.findall(r"^\$ (.*)", found[3], re.MULTILINE)))
+    return blocks, procedures
 
 
-BLOCKS = read_blocks()
+BLOCKS, PROCEDURES = read_blocks()
 
 
 class Cluster:
-    """The cluster of the examples under load. kafka-4 and kafka-5 are only prepared."""
+    """Three nodes under load. kafka-4 and kafka-5 are only prepared."""
 
-    def __init__(self, suite, is_static=False, release="4.3", program=None):
+    def __init__(self, suite, is_static=False, release="4.3", program=None, like_init=False):
         self.suite, self.is_static = suite, is_static
         self.folder = suite.folder(suite.running.test)
         self.machines = {id: Machine(suite, f"{self.folder}/kafka-{id}") for id in range(1, 6)}
         self.variables, self.running = environment(suite), set()
         #: The heading and the number of each block that has been used.
-        self.used = {(EXAMPLE, 0)}
+        self.used = set()
         for id in self.machines:
             self.install(id, program or suite.tool("ottla"))
         cluster_id = self.ask("kafka-storage random-uuid").strip()
@@ -60,14 +75,19 @@ class Cluster:
             voters = ",".join(f"{id}@kafka-{id}:9093:{ids[id]}" for id in ids)
             words += f" --initial-controllers {voters}"
         for id in (1, 2, 3):
-            self.ask(f"{PROGRAM} storage format {words}", id)
+            if like_init:
+                lines = f"format.cluster.id={cluster_id}\nformat.initial.controllers={voters}\n"
+                with self.path(PROPERTIES, id).open("a") as file:
+                    file.write(self.local(lines, id) + "controller.quorum.bootstrap.timeout.ms=-1\n")
+            else:
+                self.ask(f"{PROGRAM} storage format {words}", id)
             self.start(id)
         for id in (1, 2, 3):
             self.machines[id].wait_until_listening()
-        self.run(EXAMPLE, 1)
-        assert self.variables["CLUSTER_ID"] == cluster_id
+        servers = self.local("kafka-1:9092,kafka-2:9092,kafka-3:9092", 1)
+        self.variables |= {"KAFKA_BOOTSTRAP_SERVERS": servers, "CLUSTER_ID": cluster_id}
         wait_for(lambda: self.brokers() == {1: "unfenced", 2: "unfenced", 3: "unfenced"}, "brokers")
-        self.load = Load(suite, self.folder, self.variables["KAFKA_BOOTSTRAP_SERVERS"])
+        self.load = Load(suite, self.folder, servers)
 
     # The machines
 
@@ -84,7 +104,7 @@ class Cluster:
         return Path(self.local(path, id))
 
     def install(self, id, program):
-        text = BLOCKS[EXAMPLE][0].replace("node.id=1", f"node.id={id}")
+        text = NODE.replace("node.id=1", f"node.id={id}")
         text = re.sub(r"(//|metrics\.listener=)kafka-1", rf"\1kafka-{id}", text)
         # A controller is added only after the quorum has become dynamic.
         if self.is_static and id != 5:
@@ -111,6 +131,19 @@ class Cluster:
         machine = self.machines[id]
         machine.stop()
         assert machine.process.returncode == 0, f"node {id} has failed\n{machine.said()[-1500:]}"
+
+    def upgrade(self, id):
+        """Does what the package does: replaces the program, and restarts the node."""
+        self.path(PROGRAM, id).unlink()
+        self.path(PROGRAM, id).symlink_to(self.suite.tool("ottla"))
+        self.stop(id)
+        self.start(id)
+
+    def join(self, id):
+        """Formats and starts a further node."""
+        words = f'--cluster-id="$CLUSTER_ID" --config {PROPERTIES} --no-initial-controllers'
+        self.ask(f"kafka-storage format {words}", id)
+        self.start(id)
 
     def kill(self, *ids):
         """Ends these nodes at one moment, so that none of them sees the end of another."""
@@ -144,12 +177,18 @@ class Cluster:
     def run(self, heading, number=0, node=None):
         """Runs a block and returns its output. `node` takes the place of the node that it names."""
         self.used.add((heading, number))
-        id, output, block = 1, "", BLOCKS[heading][number]
+        id, output, block = 1, "", BLOCKS[heading][number].replace(" &&\n  ", "\n")
         if node:
-            block = re.sub(r"(On kafka-|--can-stop )\d", rf"\g<1>{node}", block)
+            block = re.sub(r"(On kafka-|-t kafka-|--can-stop )\d", rf"\g<1>{node}", block)
         for line in block.splitlines():
+            if remote := re.fullmatch(r'ssh -t kafka-(\d) ("?)sudo (?:-u ottla )?(.*)\2', line):
+                id, line = int(remote[1]), remote[3]
             if host := re.fullmatch(r"# On kafka-(\d):", line):
                 id = int(host[1])
+            elif line == "apt install -y ./ottla.deb":
+                self.upgrade(id)
+            elif line.startswith("scp ottla.deb "):
+                continue
             elif service := re.fullmatch(r"systemctl (.*) ottla", line):
                 for step in {
                     "start": [self.start],
@@ -209,12 +248,14 @@ class Cluster:
 def roll(cluster):
     # On a busy machine, a single look can find a voter silent.
     cluster.ask("ottla health --wait")
-    cluster.run("Check health")
     active = cluster.active_controller()
     for node in sorted((1, 2, 3), key=lambda id: id == active):
         cluster.run("Rolling restart", node=node)
+        cluster.stop(node)
+        cluster.start(node)
+        cluster.ask("ottla health --wait")
         cluster.expect_in_sync()
-    cluster.run("Rolling restart", 1)
+    cluster.ask("kafka-leader-election --election-type preferred --all-topic-partitions")
     wait_for(
         lambda: all(it["leader"] == it["replicas"][0] for it in cluster.partitions()), "leaders"
     )
@@ -224,22 +265,28 @@ def brokers(cluster):
     def held():
         return [it for it in cluster.partitions() if 4 in it["replicas"]]
 
+    cluster.join(4)
+    cluster.ask("until curl -fs kafka-4:9404/ready; do sleep 1; done")
     cluster.run("Add a broker")
     wait_for(lambda: any(it["leader"] == 4 for it in held()), "a leader on broker 4", 5)
     cluster.expect_in_sync()
     cluster.run("Drain and decommission a broker")
     wait_for(lambda: not held(), "an empty broker 4", 5)
-    cluster.run("Drain and decommission a broker", 1)
     wait_for(lambda: set(cluster.brokers()) == {1, 2, 3}, "three brokers", 5)
     configs = "for it in topics brokers; do kafka-configs --describe --entity-type $it; done"
     wait_for(lambda: "throttled" not in cluster.ask(configs), "the end of the throttles", 5)
 
 
 def controllers(cluster):
-    cluster.run("Add a controller")
+    quorum = "kafka-metadata-quorum"
+    cluster.join(5)
+    cluster.ask(rf"until {quorum} describe --replication | grep '^5\s.*Observer'; do sleep 1; done")
+    cluster.ask(f"{quorum} --command-config {PROPERTIES} add-controller", 5)
     cluster.expect_directories_vote(1, 2, 3, 5)
     cluster.load.goes_on()
-    cluster.run("Remove a controller")
+    voter = f"--controller-id 5 --controller-directory-id={cluster.voters()[5]}"
+    cluster.ask(f"{quorum} remove-controller {voter} --yes")
+    cluster.stop(5)
     cluster.expect_directories_vote(1, 2, 3)
 
 
@@ -251,10 +298,12 @@ def disk(cluster):
     path.rename(f"{cluster.folder}/failed-disk")
     path.touch()
     wait_for(lambda: any(2 not in it["isr"] for it in cluster.partitions()), "the disk's failure")
-    assert "Partition:" not in cluster.run("Replace a disk")
+    assert "Partition:" not in cluster.run("A failed disk")
+    cluster.stop(2)
     path.unlink()
     path.mkdir()
-    cluster.run("Replace a disk", 1)
+    del cluster.variables["CLUSTER_ID"]
+    cluster.run("A failed disk", 1)
     cluster.expect_in_sync()
     assert held <= {it.name for it in path.parent.glob(f"disk-*/{TOPIC}-*")}
 
@@ -267,20 +316,13 @@ def node(cluster):
     if not cluster.is_static:
         cluster.run("Replace a node", 1)
         cluster.expect_directories_vote(1, 2, 3)
-    cluster.run("Replace a node", 2)
+    cluster.ask("ottla health --wait")
     cluster.expect_in_sync()
 
 
 def program(cluster):
-    new = Path(cluster.suite.tool("ottla"))
-    with tarfile.open(f"{cluster.folder}/ottla-new.tar.gz", "w:gz") as archive:
-        link = tarfile.TarInfo("ottla-new/bin/ottla")
-        link.type, link.linkname = tarfile.SYMTYPE, str(new)
-        archive.addfile(link)
     for node in (1, 2, 3):
-        # The process runs on without its file, and only the archive can bring one back.
-        cluster.path(PROGRAM, node).unlink()
-        cluster.run("Upgrade the program", node=node)
+        cluster.run("Upgrade", node=node)
         cluster.expect_in_sync()
     assert cluster.level("metadata.version").startswith("4.1")
     cluster.wait_for_reports()
@@ -303,7 +345,7 @@ def dynamic_quorum(cluster):
 def voter_returns(cluster):
     cluster.kill(2, 3)
     with ThreadPoolExecutor() as pool:
-        procedure = pool.submit(cluster.run, "Bring a voter back")
+        procedure = pool.submit(cluster.run, "Quorum loss")
         wait_for(lambda: 2 in cluster.running, "the start of node 2")
         wait_for(lambda: cluster.brokers()[3] == "fenced", "a quorum without node 3")
         cluster.load.goes_on()
@@ -312,7 +354,17 @@ def voter_returns(cluster):
     cluster.expect_in_sync()
 
 
-GONE = "If two of three metadata disks are gone for good"
+def majority_installed_again(cluster):
+    cluster.kill(2, 3)
+    for id in (2, 3):
+        cluster.lose(id, "metadata", "disk-1", "disk-2")
+        cluster.start(id)
+    cluster.ask("ottla health --wait")
+    cluster.expect_directories_vote(1, 2, 3)
+    cluster.expect_in_sync()
+
+
+GONE = "Recover the quorum"
 
 
 def majority_gone(cluster, has_data=False, survivor_restarts=False):
@@ -345,17 +397,18 @@ TESTS = {
         [],
         {},
     ),
-    "voter-returns": (voter_returns, ["Bring a voter back"], {}),
-    "roll": (roll, [EXAMPLE, "Check health", "Rolling restart"], {}),
+    "majority-installed-again": (majority_installed_again, [], {"like_init": True}),
+    "voter-returns": (voter_returns, ["Quorum loss"], {}),
+    "roll": (roll, ["Rolling restart"], {}),
     "upgrade": (
         program,
-        ["Upgrade the program", "Raise the feature levels"],
+        ["Upgrade", "Raise the feature levels"],
         {"is_static": True, "release": "4.1", "program": os.environ.get("OTTLA_B98E06E")},
     ),
     "dynamic-quorum": (dynamic_quorum, ["From a static to a dynamic quorum"], {"is_static": True}),
     "brokers": (brokers, ["Add a broker", "Drain and decommission a broker"], {}),
-    "controllers": (controllers, ["Add a controller", "Remove a controller"], {}),
-    "replace-disk": (disk, ["Replace a disk"], {}),
+    "controllers": (controllers, [], {}),
+    "replace-disk": (disk, ["A failed disk"], {}),
     "replace-node": (node, ["Replace a node"], {}),
     "replace-node-static": (node, [], {"is_static": True}),
 }
@@ -374,7 +427,9 @@ def follow(suite, procedure, headings, options):
 
 def every_section_has_a_test():
     tested = {heading for _, headings, _ in TESTS.values() for heading in headings}
-    assert tested == set(BLOCKS), f"the pages and the tests differ in {tested ^ set(BLOCKS)}"
+    assert tested <= set(BLOCKS), f"the pages lack {tested - set(BLOCKS)}"
+    untested = {heading for heading, _ in PROCEDURES} - tested
+    assert not untested, f"no test runs {untested}"
 
 
 def manual(suite):
