@@ -456,7 +456,7 @@ fn state_machines_use_no_system_clock_or_file_directly() {
 #[test]
 fn the_docs_list_what_is_served() {
     let page =
-        std::fs::read_to_string(root().join("docs/reference/compatibility.md")).expect("the page");
+        std::fs::read_to_string(root().join("docs/reference/differences.md")).expect("the page");
     let listed: Vec<&str> = page
         .split("| API | Versions |")
         .nth(1)

@@ -141,10 +141,14 @@ impl TestEnv {
 }
 
 #[test]
-fn the_commands_of_the_first_page_print_what_it_shows() {
+fn the_commands_of_the_guides_print_what_they_show() {
     let place = TestEnv::start_with(&["sql"]);
-    let page = include_str!("../../docs/sql/first-steps.md")
-        .replace("http://localhost:8088", &place.server);
+    let page = [
+        include_str!("../../docs/sql/ad-hoc.md"),
+        include_str!("../../docs/sql/streams.md"),
+    ]
+    .concat()
+    .replace("http://localhost:8088", &place.server);
     let blocks: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
     for (index, block) in blocks.iter().enumerate() {
         let Some(commands) = block.strip_prefix("sh\n") else {

@@ -5,7 +5,7 @@
 //! which is optimized for size. The table is here because only this crate sees both.
 //!
 //! ApiVersions and the fuzz targets derive from [`SERVED`], and a test compares the table in
-//! `docs/reference/compatibility.md` with it. To serve another API, add a row, sorted by name, and
+//! `docs/reference/differences.md` with it. To serve another API, add a row, sorted by name, and
 //! a file in `handlers`. An API that brokers and controllers answer differently (Fetch) has two
 //! rows.
 
