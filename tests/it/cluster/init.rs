@@ -142,10 +142,64 @@ fn a_new_id_reaches_edited_files_and_a_removed_host_leaves_no_folder() {
     assert!(read("admin/client.properties").contains("=a:9092,b:9092,c:9092,e:9092\n"));
 }
 
-#[test]
-fn install_refuses_the_folder_of_another_machine() {
+/// Writes shell scripts that replace the programs of these names.
+fn write_stand_ins(home: &Path, programs: &[(&str, &str)]) {
     use std::os::unix::fs::PermissionsExt;
 
+    for (name, line) in programs {
+        fs::write(home.join(name), format!("#!/bin/sh\n{line}\n")).expect("written");
+        fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755)).expect("set");
+    }
+}
+
+/// Runs a host's install script with the stand-ins, and returns its standard error.
+fn run_install(home: &Path, host: &str, options: &[&str]) -> String {
+    let output = Command::new("/bin/sh")
+        .arg(home.join("c/nodes").join(host).join("install"))
+        .args(options)
+        .env("PATH", format!("{}:/usr/bin:/bin", home.display()))
+        .output()
+        .expect("it runs");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[test]
+fn install_can_restore_expired_records() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let home = dir.path();
+    let places = format!(
+        "--data-dir {0}/data --config-dir {0}/config --remote {0}/bucket",
+        home.display()
+    );
+    init(home, &format!("c a b c {places}"));
+
+    // The script ends at the restore, before it starts the node.
+    let restore = r#"case "$*" in *" restore "*) echo "$*" >&2; exit 1 ;; esac"#;
+    write_stand_ins(
+        home,
+        &[
+            ("id", "echo 0"),
+            ("uname", "echo a"),
+            ("ottla", ""),
+            ("install", ""),
+            ("cp", ""),
+            ("mv", ""),
+            ("setpriv", restore),
+        ],
+    );
+
+    for (options, text) in [
+        (&["--restore"][..], "--yes\n"),
+        (&["--restore", "--keep-expired"], "--yes --keep-expired\n"),
+        (&["--keep-expired"], "--keep-expired needs --restore"),
+    ] {
+        let said = run_install(home, "a", options);
+        assert!(said.contains(text), "{options:?}: {said}");
+    }
+}
+
+#[test]
+fn install_refuses_the_folder_of_another_machine() {
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path();
     let data = home.join("data");
@@ -154,7 +208,7 @@ fn install_refuses_the_folder_of_another_machine() {
     init(home, &format!("c {hosts} {places}"));
 
     // The script's first change is a call of `install`, at which these stand-ins end it.
-    for (name, line) in [
+    let programs = [
         ("id", "echo 0"),
         ("ottla", ""),
         ("install", "echo accepted >&2; exit 1"),
@@ -164,18 +218,10 @@ fn install_refuses_the_folder_of_another_machine() {
             "getent",
             "[ $2 = kafka-3 ] && echo '192.0.2.30 STREAM kafka-3'",
         ),
-    ] {
-        fs::write(home.join(name), format!("#!/bin/sh\n{line}\n")).expect("written");
-        fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755)).expect("set");
-    }
+    ];
+    write_stand_ins(home, &programs);
     let expect = |host: &str, options: &[&str], text: &str| {
-        let output = Command::new("/bin/sh")
-            .arg(home.join("c/nodes").join(host).join("install"))
-            .args(options)
-            .env("PATH", format!("{}:/usr/bin:/bin", home.display()))
-            .output()
-            .expect("it runs");
-        let said = String::from_utf8_lossy(&output.stderr);
+        let said = run_install(home, host, options);
         assert!(said.contains(text), "{host}: {said}");
     };
 

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs this folder on @HOST@, and starts the node unless it runs. Run it there as root.
-# With --restore, it first restores the node from the bucket.
+# With --restore, it first restores the node from the bucket. --keep-expired is passed on to that.
 # With --skip-host-check, it installs although this machine does not have that name or address.
 set -eu
 host=@HOST@ config=@CONFIG@ data=@DATA@ remote=@REMOTE@
@@ -25,15 +25,17 @@ is_this_machine() {
     return 1
 }
 
-restores='' is_right_machine=''
+restores='' keep_expired='' is_right_machine=''
 for option; do
     case "$option" in
         --restore) restores=yes ;;
+        --keep-expired) keep_expired=yes ;;
         --skip-host-check) is_right_machine=yes ;;
-        *) fail "unexpected argument '$option'; the options are --restore and --skip-host-check" ;;
+        *) fail "unexpected argument '$option'; the options are --restore, --keep-expired and --skip-host-check" ;;
     esac
 done
 [ -z "$restores" ] || [ -n "$remote" ] || fail "this cluster has no bucket to restore from"
+[ -z "$keep_expired" ] || [ -n "$restores" ] || fail "--keep-expired needs --restore"
 [ "$(id -u)" = 0 ] || fail "this needs root; run it with sudo"
 for meta in "$data/meta.properties" "$data/metadata/meta.properties"; do
     [ -e "$meta" ] || continue
@@ -91,7 +93,7 @@ fi
 
 if [ -n "$restores" ]; then
     cd /
-    as_ottla ottla restore --from "$remote" --config "$config/server.properties" --yes ||
+    as_ottla ottla restore --from "$remote" --config "$config/server.properties" --yes ${keep_expired:+--keep-expired} ||
         fail "the restore failed; if the id was used before, run 'ottla cluster init DIR --new-id' and copy the folders again"
 fi
 
