@@ -43,6 +43,7 @@ fn a_second_run_renews_and_adds_and_keeps_the_identity_and_edits() {
     let [properties, ca, certificate] =
         ["server.properties", "ca.pem", "server.pem"].map(|name| read(&format!("nodes/a/{name}")));
     assert!(properties.contains("\nottla.services=sql=:8088\n"));
+    assert!(properties.contains("\nsql.ksql.streams.state.dir=/var/lib/ottla/sql\n"));
     assert!(properties.ends_with("\nmin.insync.replicas=3\n"));
     assert_eq!(properties.matches("min.insync.replicas").count(), 1);
     assert_eq!(

@@ -174,6 +174,10 @@ sasl.metadata.users.enable=true
         if !services.is_empty() {
             text += &format!("\nottla.services={}\n", services.join(","));
         }
+        // The default is in /tmp, which the unit empties at each restart.
+        if self.plan.services.iter().any(|(name, _)| name == "sql") {
+            text += &format!("sql.ksql.streams.state.dir={}/sql\n", self.plan.data_dir);
+        }
 
         if let Some(url) = &self.plan.remote {
             text += &format!(
