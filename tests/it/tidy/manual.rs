@@ -172,9 +172,13 @@ fn only_the_changelog_names_earlier_releases() {
 
     let mut found = Vec::new();
     for page in pages_for_users() {
-        for line in prose(&page) {
+        // A benchmark says which program it has measured.
+        for line in prose(&page)
+            .iter()
+            .filter(|line| !line.starts_with("Machine: "))
+        {
             let names_release = release
-                .captures_iter(&line)
+                .captures_iter(line)
                 .any(|it| it.get(1).is_none_or(|version| version.as_str() != current));
             found.extend(names_release.then(|| format!("{}: {line}", page.display())));
         }
