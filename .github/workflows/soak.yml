@@ -70,4 +70,5 @@ jobs:
           include-hidden-files: true
           path: |
             target/soak/failures
+            target/soak/endurance.csv
             .ci/fuzz/artifacts

@@ -159,12 +159,14 @@ class Site:
     def password(self, file="cluster/admin/client.properties"):
         return re.search(r'password="(.*)";', (self.home / file).read_text())[1]
 
-    def request(self, id, port, path, body=None, method=None, login=None):
+    def request(self, id, port, path, body=None, method=None, login=None, headers=(), cookies=None):
         login = base64.b64encode((login or f"admin:{self.password()}").encode()).decode()
-        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
-        url, data = f"https://kafka-{id}:{port}/{path}", body and json.dumps(body).encode()
+        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json", **dict(headers)}
+        url, data = f"https://kafka-{id}:{port}/{path}", None if body is None else json.dumps(body).encode()
         opener = urllib.request.build_opener(
-            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls())
+            urllib.request.ProxyHandler({}),
+            urllib.request.HTTPSHandler(context=self.tls()),
+            urllib.request.HTTPCookieProcessor(cookies),
         )
         try:
             with opener.open(urllib.request.Request(url, data, headers, method=method), timeout=30) as got:
@@ -376,15 +378,16 @@ def page_is_short():
     assert len(PAGE.split()) <= 800, f"the page has {len(PAGE.split())} words"
 
 
-def in_namespaces(suite):
+def in_namespaces(suite, python, *arguments):
+    """Runs a script as the administrator's machine."""
     suite.need("unshare", "nsenter", "setpriv", "ip")
     probe = [*UNSHARE, "ip", "link", "add", "lan", "type", "bridge"]
     if os.geteuid() or subprocess.run(probe, capture_output=True, check=False).returncode:
         raise Skip("network namespaces with a bridge need root")
 
     # The shell is the first process, which collects the nodes when they exit.
-    words = [*UNSHARE, "bash", "-c", '"$@"; exit $?', "init", sys.executable, "-B", __file__]
-    process = subprocess.Popen([*words, suite.bin, suite.folder("three-machines")])
+    words = [*UNSHARE, "bash", "-c", '"$@"; exit $?', "init", python, "-B", *arguments]
+    process = subprocess.Popen(words)
     try:
         assert process.wait() == 0, "see the error above"
     finally:
@@ -393,7 +396,8 @@ def in_namespaces(suite):
 
 def three_machines(suite):
     suite.test("three-machines-page-is-short", page_is_short)
-    suite.test("three-machines", lambda: in_namespaces(suite))
+    script = [sys.executable, __file__, suite.bin, suite.folder("three-machines")]
+    suite.test("three-machines", lambda: in_namespaces(suite, *script))
 
 
 if __name__ == "__main__":

@@ -86,6 +86,13 @@ class Soak(Scratch):
         self.assertEqual(len(self.failures), 3)
         self.assertIn("SKIPPED system: needs --kafka", self.said)
 
+    def test_the_reference_cluster_runs_once_and_only_if_it_can_end(self):
+        self.write("tests/interop/endurance.py", SCRIPT, 0o755)
+        [call] = self.soak(0, "endurance", minutes="320", act="")
+        self.assertIn("--minutes 120 ", call)
+        self.assertEqual(self.soak(1, "endurance", minutes="125", act=""), [])
+        self.assertIn("SKIPPED endurance: needs more than 130 minutes", self.said)
+
     @unittest.skipUnless((os.uname().sysname, os.uname().machine) == ("Linux", "x86_64"), "the simulator needs them")
     def test_the_simulator_gets_new_seeds_and_repeats_only_those_that_failed(self):
         act = '[ "$(wc -l < ../calls)" -lt 2 ] || { printf "seed 7, at 1 s: a\\nseed 9, at 2 s: b\\n"; exit 1; }'
