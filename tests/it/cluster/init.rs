@@ -122,6 +122,31 @@ fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
 }
 
 #[test]
+fn changed_settings_reach_an_edited_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (home, file) = (dir.path(), dir.path().join("c/nodes/a/server.properties"));
+    let read = || fs::read_to_string(&file).expect("readable");
+    init(home, "c a b c --override num.partitions=2");
+
+    let edits = "broker.rack=r\nlog.retention.hours=1";
+    fs::write(&file, read() + edits).expect("written");
+    init(
+        home,
+        "c --with sql --override num.partitions= --override log.retention.hours=2",
+    );
+
+    let properties = ottla::common::properties::parse(&read()).expect("valid");
+    assert_eq!(properties["broker.rack"], "r");
+    assert_eq!(properties["log.retention.hours"], "2");
+    assert_eq!(properties["ottla.services"], "sql=:8088");
+    assert!(!properties.contains_key("num.partitions"));
+
+    let updated = read();
+    init(home, "c");
+    assert_eq!(read(), updated);
+}
+
+#[test]
 fn a_new_id_reaches_edited_files_and_a_removed_host_leaves_no_folder() {
     let dir = tempfile::tempdir().expect("a directory");
     let (home, cluster) = (dir.path(), dir.path().join("c"));

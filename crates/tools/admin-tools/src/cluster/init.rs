@@ -326,6 +326,18 @@ fn write_all(
         all.push((node_folder(dir, host), folders.of_node(id, host)?));
     }
 
+    let mut earlier_properties = BTreeMap::new();
+    for (id, host) in earlier.nodes() {
+        let folders = Folders {
+            plan: earlier,
+            certificates,
+        };
+        earlier_properties.insert(
+            node_folder(dir, host).join("server.properties"),
+            folders.server_properties(id, host)?,
+        );
+    }
+
     for (_, text) in all.iter().flat_map(|(_, files)| files) {
         plan.generated.insert(content_hash(text.as_bytes()));
     }
@@ -345,8 +357,12 @@ fn write_all(
             let (path, beside) = (folder.join(name), format!("{name}.new"));
             if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
                 if let Ok(own) = fs::read_to_string(&path) {
-                    let renamed = own.replace(&earlier.cluster_id, &plan.cluster_id);
-                    contents.push((name.to_owned(), renamed));
+                    let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
+                    let updated = match earlier_properties.get(&path) {
+                        Some(before) => apply_changes(&renamed(&own), &renamed(before), &text),
+                        None => renamed(&own),
+                    };
+                    contents.push((name.to_owned(), updated));
                 }
                 edited.push(path);
                 contents.push((beside, text));
@@ -358,6 +374,22 @@ fn write_all(
         write_folder(&folder, contents)?;
     }
     Ok(edited)
+}
+
+/// Repeats the changes from `before` to `after` in an edited copy of a properties file. New lines
+/// go to the end, where they override an edit of the same setting.
+fn apply_changes(edited: &str, before: &str, after: &str) -> String {
+    if before == after {
+        return edited.to_owned();
+    }
+
+    let is_in = |text: &str, line: &str| text.lines().any(|it| it == line);
+    let kept = edited
+        .lines()
+        .filter(|line| line.is_empty() || is_in(after, line) || !is_in(before, line));
+    let added = after.lines().filter(|line| !is_in(before, line));
+
+    kept.chain(added).flat_map(|line| [line, "\n"]).collect()
 }
 
 fn print_nodes(

@@ -73,7 +73,7 @@ update() {
             echo "Saved the earlier $target as $target.old."
         elif ! cmp -s "$installed" "$target"; then
             put "$1" "$target.new" "$3"
-            echo "Kept your edits of $target. The folder's version is $target.new." >&2
+            echo "Kept your edits of $target. The folder's version is $target.new, and has no effect until you merge it." >&2
             return
         elif [ "${1%.pem}" = "$1" ] && [ "$1" != client.properties ]; then
             echo "$target has changed. Restart the nodes one by one to apply it."
