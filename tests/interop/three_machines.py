@@ -326,7 +326,7 @@ def restore(site, load):
         site.lose(id)
     for id in (1, 2, 3, 4):
         site.boot(id)
-    site.run("Restore from the bucket")
+    assert "lets everybody in" not in site.run("Restore from the bucket")
     assert site.cluster_id() != old_id
     load.expect_stored()
     site.expect_services()

@@ -52,8 +52,9 @@ pub(super) const BROKER_EPOCH: i64 = 1;
 /// The producer id bump of a restore. It exceeds any allocations since the last backup.
 const PRODUCER_ID_BUMP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
-const WAS_SECURED_WARNING: &str = "the old cluster had TLS or logins; without --secure or the old \
-                                   properties, the new one lets everybody in";
+/// One of a plan's warnings, which does not apply to a node that has secured properties.
+pub const WAS_SECURED_WARNING: &str = "the old cluster had TLS or logins; without --secure or the \
+                                       old properties, the new one lets everybody in";
 
 #[derive(Clone, Default, PartialEq)]
 pub struct RestorePlan {

@@ -13,7 +13,7 @@ use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
 use ottla_tiered_storage::backup::partition::check_backups;
-use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest};
+use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest, WAS_SECURED_WARNING};
 use ottla_tiered_storage::backup::unknown::AddedTopic;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::escape::shell_word;
@@ -98,7 +98,7 @@ pub(super) async fn run(
                 check_backups(store, &plan.partitions),
             )
             .await?;
-        return Report::from_cluster_plan(&plan, true).print(session);
+        return report(&plan, target, true).print(session);
     }
     if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
         return Ok(Exit::FAILURE);
@@ -129,7 +129,7 @@ pub(super) async fn run(
             .await?;
         claim.finish(&dirs, &plan.cluster_id)?;
     }
-    let exit = Report::from_cluster_plan(&plan, false).print(session)?;
+    let exit = report(&plan, target, false).print(session)?;
     session.out.flush()?;
     let next = next_step(options, target, &plan)?;
     session.warn(next);
@@ -297,6 +297,21 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
         "Restore the backup of {time}{without}?{incomplete} If the cluster {owner} still runs, it \
          can no longer upload or delete."
     )
+}
+
+fn report<'a>(plan: &'a RestorePlan, target: &Target, is_dry: bool) -> Report<'a> {
+    let mut report = Report::from_cluster_plan(plan, is_dry);
+
+    let has_plaintext = |key: &str| {
+        let value = target.properties.get(key);
+        value.map(|it| it.to_uppercase().contains("PLAINTEXT"))
+    };
+    // Without the map, a controller's listener is PLAINTEXT.
+    let is_secured = has_plaintext("listener.security.protocol.map") == Some(false);
+    if is_secured {
+        report.warnings.retain(|it| it != WAS_SECURED_WARNING);
+    }
+    report
 }
 
 fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {

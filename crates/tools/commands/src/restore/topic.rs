@@ -141,7 +141,14 @@ pub(super) async fn run(
         Exit::FAILURE
     };
     report.warnings.extend(failures);
-    report.print(session).map(|_| exit)
+    report.print(session)?;
+
+    session.out.flush()?;
+    session.warn(
+        "the groups' last commits before the deletion may be missing; check their offsets with \
+         'ottla lag' before you start the consumers",
+    );
+    Ok(exit)
 }
 
 fn find_deleted_topic<'a>(
