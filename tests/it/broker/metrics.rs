@@ -169,6 +169,11 @@ fn metrics_reflect_client_activity() {
         1.0
     );
     assert_eq!(value("kafka_server_kafkaserver_brokerstate"), 3.0);
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(
+        value(&format!("ottla_build_info{{version=\"{version}\"}}")),
+        1.0
+    );
     assert_eq!(
         value("kafka_server_socketservermetrics_connection_count{listener=\"PLAINTEXT\"}"),
         1.0

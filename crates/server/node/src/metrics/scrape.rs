@@ -107,6 +107,7 @@ async fn write_node_metrics(
             node.clock.monotonic_ms(),
         );
     }
+    node::write_version(out);
     node::connections(out, node);
     node::write_memory_pool(out, node);
     node::write_corruption_count(out);

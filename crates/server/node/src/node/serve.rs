@@ -317,6 +317,7 @@ async fn serve(
         "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from \
          RECOVERY to RUNNING."
     );
+    info!("ottla version: {}", env!("CARGO_PKG_VERSION"));
     info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
     info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
     let failure = tokio::select! {

@@ -44,6 +44,14 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
     );
 }
 
+pub(super) fn write_version(out: &mut Exposition) {
+    out.gauge(
+        "ottla_build_info",
+        "Always 1, with the version of the running program as a label.",
+        [(Labels::one("version", env!("CARGO_PKG_VERSION")), 1.0)],
+    );
+}
+
 pub(super) fn write_corruption_count(out: &mut Exposition) {
     let found = ottla_log::internal::damage::subscribe_to_damage()
         .borrow()
