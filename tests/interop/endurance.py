@@ -21,7 +21,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from endurance_rule import COLUMNS, judge
 from harness import Options, Suite
-from three_machines import Site, in_namespaces
+from three_machines import Site, in_namespaces, retry
 
 NODES = (1, 2, 3)
 SERVICES = ("schema-registry", "connect", "sql", "ui")
@@ -86,6 +86,10 @@ def set_up(site: Site) -> None:
     # grow forever. Only this topic has unlimited retention.
     untier = "--add-config remote.storage.enable=false,remote.log.delete.on.disable=true"
     site.ask(f"ottla configs --alter --topic _confluent-ksql-default__command_topic {untier}")
+
+    # Its records stay for hours (see CEILINGS), so the short log.roll.ms would only add files.
+    rolls_weekly = "ottla configs set topic __remote_log_metadata segment.ms=7d --yes"
+    retry(lambda: site.ask(rolls_weekly), "the topic __remote_log_metadata")
 
 
 def status(pid: int) -> dict[str, str]:

@@ -9,9 +9,9 @@ MIB = 1024
 
 
 class Rule(Scratch):
-    def judge(self, code, value_at, measure="rss_kib", minutes=120):
+    def judge(self, code, value_at, measure="rss_kib", minutes=120, subject="kafka-1 node"):
         """Judges a series that is given as a function of the minute, and returns the output."""
-        rows = [f"{second},kafka-1 node,{measure},{value_at(second / 60)}\n" for second in range(0, 60 * minutes, 15)]
+        rows = [f"{second},{subject},{measure},{value_at(second / 60)}\n" for second in range(0, 60 * minutes, 15)]
         # The last line is incomplete, as in a file that is being written.
         self.write("samples.csv", "".join(["seconds,subject,measure,value\n", *rows, "7200,kafka"]))
         done = self.attempt(sys.executable, ROOT / "tests/interop/endurance.py", "--judge", "samples.csv")
@@ -33,6 +33,10 @@ class Rule(Scratch):
 
     def test_a_leak_that_begins_late_fails(self):
         self.judge(1, lambda minute: 20 * MIB + max(0, minute - 70) * 100)
+
+    def test_a_series_with_a_distant_bound_must_stay_below_it(self):
+        self.judge(0, lambda minute: 50 * minute, "disk_kib", subject="__remote_log_metadata")
+        self.judge(1, lambda minute: 500 * minute, "disk_kib", subject="__remote_log_metadata")
 
     def test_a_restart_or_an_exit_fails(self):
         self.judge(0, lambda _: 7, "pid")
