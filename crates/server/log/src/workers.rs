@@ -30,6 +30,9 @@ const MIN_POLLERS: usize = 8;
 const MAX_REPLACED_POLLERS: usize = 128;
 /// The limit of Tokio's blocking pool, which runs the pollers, fsyncs and background work.
 const MAX_THREADS: usize = 1024;
+/// How long an idle thread of that pool stays. Tokio wakes idle threads in turn, so with its usual
+/// 10 seconds a few jobs per second keep every thread of a burst alive, with its memory.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 static WORKERS: OnceLock<Workers> = OnceLock::new();
 static IS_IN_STALL_MODE: AtomicBool = AtomicBool::new(false);
@@ -65,6 +68,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn runtime_builder(workers: usize) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder
+        .worker_threads(workers)
+        .max_blocking_threads(MAX_THREADS)
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
+        .enable_all();
+    builder
+}
+
 impl Workers {
     /// Starts a runtime with the default worker count plus a spare. Stop it with [`Workers::stop`].
     pub fn start() -> io::Result<Runtime> {
@@ -77,11 +90,7 @@ impl Workers {
         let count = chosen
             .or_else(|| std::thread::available_parallelism().ok())
             .map_or(1, NonZero::get);
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(count + 1)
-            .max_blocking_threads(MAX_THREADS)
-            .enable_all()
-            .build()?;
+        let runtime = runtime_builder(count + 1).build()?;
         let new = || Workers {
             runtime: runtime.handle().clone(),
             state: Mutex::default(),
@@ -421,6 +430,32 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+
+    #[test]
+    fn the_threads_of_a_burst_exit_although_a_few_jobs_keep_coming() {
+        const BURST: usize = 40;
+        let (exit, exits) = mpsc::channel();
+        let runtime = runtime_builder(1)
+            .on_thread_stop(move || exit.send(()).unwrap_or_default())
+            .build()
+            .expect("a runtime");
+
+        let all_started = Arc::new(std::sync::Barrier::new(BURST + 1));
+        for _ in 0..BURST {
+            let all_started = Arc::clone(&all_started);
+            runtime.spawn_blocking(move || all_started.wait());
+        }
+        all_started.wait();
+
+        let mut exited = 0;
+        let has_shrunk = (0..600).any(|_| {
+            runtime.spawn_blocking(|| {});
+            std::thread::sleep(Duration::from_millis(100));
+            exited += exits.try_iter().count();
+            exited >= BURST / 2
+        });
+        assert!(has_shrunk, "only {exited} threads have exited");
+    }
 
     #[test]
     fn tasks_run_although_every_worker_is_blocked_and_none_panics_at_the_stop() {
