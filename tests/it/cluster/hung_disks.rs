@@ -2,6 +2,7 @@
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
+use rustix::process::Signal;
 use test_support::cluster::Cluster;
 use test_support::connection::produce_request;
 use test_support::records::batch;
@@ -158,6 +159,52 @@ fn a_stalled_leader_hands_over_only_to_working_disks_and_rejoins() {
     );
     wait_until("broker 1 rejoins", || {
         leaders_and_isrs(&first)[&0].1 == [1, 2]
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_stalled_leader_stays_until_every_in_sync_follower_has_its_records() {
+    // Broker 3 must stay in the ISR while it is paused.
+    let timeouts = "replica.lag.time.max.ms=600000\nbroker.session.timeout.ms=600000\n";
+    let mut cluster = started_with(|dir, id| {
+        format!(
+            "log.dirs={0}/a-{id}\nmetadata.log.dir={0}/metadata-{id}\nmin.insync.replicas=1\n{timeouts}",
+            dir.display()
+        )
+    });
+    create(&cluster, "t", "1:2:3");
+    create(&cluster, "blocked", "1:2");
+    let [first, second, third] = [1, 2, 3].map(|id| cluster.take(id));
+    let blocking_dir = cluster.dir.path().join("a-1/blocked-0");
+    wait_until("all brokers copy", || {
+        blocking_dir.exists() && is_acknowledged(&first, 0)
+    });
+
+    // The first record answers a fetch that broker 3 may have sent before its pause.
+    third.signal(Signal::STOP);
+    let [_, last] = ["first", "last"].map(|it| first.connect().produce("t", 0, batch(&[it]), 1));
+    assert_eq!(last.error_code, 0);
+
+    make_pipe(&epoch_file(&blocking_dir));
+    let mut blocked = first.connect();
+    blocked.send(&patient_request("blocked", 0, 1), 9);
+    wait_until("the partition without records at risk moves", || {
+        second
+            .connect()
+            .produce("blocked", 0, batch(&["moved"]), 1)
+            .error_code
+            == 0
+    });
+
+    // This is longer than any timeout of a handover.
+    std::thread::sleep(Duration::from_secs(45));
+    assert_eq!(leaders_and_isrs(&second)[&0], (1, vec![1, 2, 3]));
+
+    third.signal(Signal::CONT);
+    wait_until("broker 2 leads, and has committed every record", || {
+        second.connect().fetch("t", 0, 0).high_watermark > last.base_offset
+            && leaders_and_isrs(&second)[&0].0 == 2
     });
 }
 
