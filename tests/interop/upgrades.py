@@ -136,6 +136,11 @@ def roll(suite, name, release, upgrades_quorum):
         if upgrades_quorum:
             cluster.upgrade()
             cluster.restart(cluster.leader(), "today", signal.SIGKILL)
+        if release == "earlier":
+            # The manual promises a rollback, also after a crash.
+            cluster.restart(first, release)
+            cluster.restart(second, release, signal.SIGKILL)
+            cluster.restart(last, release)
         cluster.check()
 
 
