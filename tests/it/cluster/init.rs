@@ -22,6 +22,14 @@ fn init(within: &Path, words: &str) -> Value {
     serde_json::from_str(&output_of(&mut command(within, &line))).expect("JSON")
 }
 
+fn warnings_of_init(within: &Path, words: &str) -> String {
+    let output = command(within, &format!("cluster init {words}"))
+        .output()
+        .expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
 fn expect_failure(within: &Path, line: &str, cause: &str) {
     let Output { status, stderr, .. } = command(within, line).output().expect("it runs");
     let said = String::from_utf8_lossy(&stderr);
@@ -89,13 +97,7 @@ fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
     let dir = tempfile::tempdir().expect("a directory");
     let home = dir.path();
     let read = |name: &str| fs::read_to_string(home.join("c").join(name)).expect("readable");
-    let warnings = |words: &str| {
-        let output = command(home, &format!("cluster init {words}"))
-            .output()
-            .expect("it runs");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stderr).into_owned()
-    };
+    let warnings = |words: &str| warnings_of_init(home, words);
     expect_failure(
         home,
         "cluster init a b c",
@@ -144,6 +146,27 @@ fn changed_settings_reach_an_edited_file() {
     let updated = read();
     init(home, "c");
     assert_eq!(read(), updated);
+}
+
+#[test]
+fn an_edited_file_gets_a_warning_only_for_a_conflict() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (home, name) = (dir.path(), "c/nodes/a/server.properties");
+    let warnings = |words: &str| warnings_of_init(home, words);
+    init(home, "c a b c");
+    let generated = fs::read_to_string(home.join(name)).expect("readable");
+    fs::write(home.join(name), generated + "num.partitions=2\n").expect("written");
+
+    let said = warnings("c --override log.retention.hours=2");
+    assert!(!said.contains(name), "{said}");
+
+    let said = warnings("c --override num.partitions=6");
+    let expected = format!("the new value of num.partitions replaces your edit in {name}");
+    assert!(said.contains(&expected), "{said}");
+
+    let said = warnings("c --override num.partitions=");
+    let expected = format!("{name} still sets num.partitions");
+    assert!(said.contains(&expected), "{said}");
 }
 
 #[test]

@@ -147,14 +147,8 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     let issued = Directory::revoke_and_update(&dir.join(CERTIFICATES), &revoked, &request)?;
     check_settings(session, &plan, &issued)?;
 
-    let edited = write_all(dir, &mut plan, &earlier, &issued)?;
+    let edited = write_all(session, dir, &mut plan, &earlier, &issued)?;
     warn_of_removals(session, &plan, &earlier);
-    for file in &edited {
-        let file = file.display();
-        session.warn(format_args!(
-            "kept your edits of {file}; the generated version is {file}.new"
-        ));
-    }
 
     if session.format() == Format::Json {
         let nodes: Vec<_> = plan
@@ -312,6 +306,7 @@ fn node_folder(dir: &Path, host: &str) -> PathBuf {
 
 /// Writes all folders, and deletes those of removed hosts. Returns the files that were edited.
 fn write_all(
+    session: &mut Session,
     dir: &Path,
     plan: &mut Plan,
     earlier: &Plan,
@@ -356,14 +351,23 @@ fn write_all(
         for (name, text) in files {
             let (path, beside) = (folder.join(name), format!("{name}.new"));
             if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
-                if let Ok(own) = fs::read_to_string(&path) {
-                    let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
-                    let updated = match earlier_properties.get(&path) {
-                        Some(before) => apply_changes(&renamed(&own), &renamed(before), &text),
-                        None => renamed(&own),
-                    };
-                    contents.push((name.to_owned(), updated));
-                }
+                let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
+                let own = fs::read_to_string(&path).ok().map(|it| renamed(&it));
+                let updated = match (own, earlier_properties.get(&path)) {
+                    (Some(own), Some(before)) => {
+                        let before = renamed(before);
+                        warn_of_conflicts(session, &path, &own, &before, &text);
+                        Some(apply_changes(&own, &before, &text))
+                    }
+                    (own, _) => {
+                        let file = path.display();
+                        session.warn(format_args!(
+                            "kept your edits of {file}; the generated version is {file}.new"
+                        ));
+                        own
+                    }
+                };
+                contents.extend(updated.map(|it| (name.to_owned(), it)));
                 edited.push(path);
                 contents.push((beside, text));
             } else {
@@ -374,6 +378,28 @@ fn write_all(
         write_folder(&folder, contents)?;
     }
     Ok(edited)
+}
+
+/// Names the settings that have changed from `before` to `after`, and were also edited in `file`.
+fn warn_of_conflicts(session: &mut Session, file: &Path, edited: &str, before: &str, after: &str) {
+    let file = file.display();
+    let [Ok(edited), Ok(before), Ok(after)] = [edited, before, after].map(properties::parse) else {
+        return session.warn(format_args!(
+            "{file} is malformed; compare it with {file}.new"
+        ));
+    };
+
+    for (key, own) in &edited {
+        let (old, new) = (before.get(key), after.get(key));
+        if old == new || [old, new].contains(&Some(own)) {
+            continue;
+        }
+
+        session.warn(match new {
+            Some(_) => format!("the new value of {key} replaces your edit in {file}"),
+            None => format!("{file} still sets {key}, because you have edited that line"),
+        });
+    }
 }
 
 /// Repeats the changes from `before` to `after` in an edited copy of a properties file. New lines
