@@ -144,9 +144,10 @@ impl Tiering {
         );
         if !self.is_takeover_requested(&code) {
             return Err(format!(
-                "this broker has another host or directory than those that have used the store, so \
-                 its cluster may be a clone; start one of those, or, if no other cluster uses this \
-                 store, set the broker config {TAKEOVER_CONFIG}={code}"
+                "this broker has another host or directory than those that have used the store, and \
+                 waits for one of them to confirm it; if they are all down, its cluster may be a \
+                 clone: start one of those, or, if no other cluster uses this store, set the \
+                 broker config {TAKEOVER_CONFIG}={code}"
             ));
         }
         self.record_locations(state).await
