@@ -326,7 +326,11 @@ def restore(site, load):
         site.lose(id)
     for id in (1, 2, 3, 4):
         site.boot(id)
+    site.ask("scp -r ottla.deb cluster/nodes/kafka-1 kafka-1:; ssh -t kafka-1 sudo apt install -y ./ottla.deb")
+    assert "shop-orders" in site.ask("ssh -t kafka-1 sudo sh kafka-1/install --restore --dry-run")
+    site.ask("ssh -t kafka-1 test ! -e /var/lib/ottla/data/meta.properties")
     assert "lets everybody in" not in site.run("Restore from the bucket")
+    assert "already restored" in site.ask("ssh -t kafka-1 sudo sh kafka-1/install --restore")
     assert site.cluster_id() != old_id
     load.expect_stored()
     site.expect_services()

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs this folder on @HOST@, and starts the node unless it runs. Run it there as root.
 # With --restore, it first restores the node from the bucket. --keep-expired is passed on to that.
+# With --restore --dry-run, it installs the files and shows the backup, but starts nothing.
 # With --skip-host-check, it installs although this machine does not have that name or address.
 set -eu
 host=@HOST@ config=@CONFIG@ data=@DATA@ remote=@REMOTE@
@@ -25,24 +26,26 @@ is_this_machine() {
     return 1
 }
 
-restores='' keep_expired='' is_right_machine=''
+restores='' keep_expired='' dry_run='' is_right_machine='' has_data=''
 for option; do
     case "$option" in
         --restore) restores=yes ;;
         --keep-expired) keep_expired=yes ;;
+        --dry-run) dry_run=yes ;;
         --skip-host-check) is_right_machine=yes ;;
-        *) fail "unexpected argument '$option'; the options are --restore, --keep-expired and --skip-host-check" ;;
+        *) fail "unexpected argument '$option'; the options are --restore, --keep-expired, --dry-run and --skip-host-check" ;;
     esac
 done
 [ -z "$restores" ] || [ -n "$remote" ] || fail "this cluster has no bucket to restore from"
 [ -z "$keep_expired" ] || [ -n "$restores" ] || fail "--keep-expired needs --restore"
+[ -z "$dry_run" ] || [ -n "$restores" ] || fail "--dry-run needs --restore"
 [ "$(id -u)" = 0 ] || fail "this needs root; run it with sudo"
 for meta in "$data/meta.properties" "$data/metadata/meta.properties"; do
     [ -e "$meta" ] || continue
     if [ "$(grep -cxF -e node.id=@NODE@ -e cluster.id=@CLUSTER@ "$meta")" != 2 ]; then
         fail "$data belongs to another node or cluster; use that node's folder, or stop it and move the data away"
     fi
-    is_right_machine=yes
+    is_right_machine=yes has_data=yes
 done
 # On an empty disk, another node's folder would start a second node with that id and that vote.
 [ -n "$is_right_machine" ] || is_this_machine ||
@@ -73,7 +76,7 @@ update() {
             echo "Saved the earlier $target as $target.old."
         elif ! cmp -s "$installed" "$target"; then
             put "$1" "$target.new" "$3"
-            echo "Kept your edits of $target. The folder's version is $target.new, and has no effect until you merge it." >&2
+            echo "Kept your edits of $target. The folder's version is $target.new, and has no effect until you merge it. To get updates again, move your edits to the folder, delete $target and run this again." >&2
             return
         elif [ "${1%.pem}" = "$1" ] && [ "$1" != client.properties ]; then
             echo "$target has changed. Restart the nodes one by one to apply it."
@@ -81,6 +84,7 @@ update() {
     fi
     put "$1" "$target" "$3"
     put "$1" "$installed" 600
+    rm -f "$target.new"
 }
 
 for file in *.pem *.properties; do
@@ -91,10 +95,22 @@ if grep -E '^(node|format\.cluster)\.id=' "$config/server.properties" | grep -qv
     fail "the edited $config/server.properties is for another node or cluster; set node.id=@NODE@ and format.cluster.id=@CLUSTER@ there"
 fi
 
-if [ -n "$restores" ]; then
+restore() {
     cd /
-    as_ottla ottla restore --from "$remote" --config "$config/server.properties" --yes ${keep_expired:+--keep-expired} ||
-        fail "the restore failed; if the id was used before, run 'ottla cluster init DIR --new-id' and copy the folders again"
+    as_ottla ottla restore --from "$remote" --config "$config/server.properties" "$@" ${keep_expired:+--keep-expired}
+}
+
+# The file .restored tells a finished restore from a node that has started empty under the same id.
+if [ -n "$dry_run" ]; then
+    restore --dry-run
+    exit
+elif [ -n "$restores" ] && [ -n "$has_data" ] && grep -qsxF -e @CLUSTER@ "$config/.restored"; then
+    echo "Node @NODE@ is already restored."
+elif [ -n "$restores" ]; then
+    rm -f "$config/.restored"
+    restore --yes ||
+        fail "the restore failed; fix the cause and run this again. Only if the cluster id was rejected, run 'ottla cluster init DIR --new-id' and copy the folders again"
+    echo @CLUSTER@ > "$config/.restored"
 fi
 
 systemctl daemon-reload
