@@ -360,14 +360,14 @@ fn nested_values_and_times() {
 fn the_median_of_time_strings_lies_between_the_middle_ones() {
     let between = "2026-03-01T09:30:00.000";
     check(&[
-        ("SELECT MEDIAN(seen) FROM shop_sales", between),
-        ("SELECT QUANTILE_CONT(seen, 0.5) FROM shop_sales", between),
+        ("SELECT MEDIAN(seen) FROM shop.sales", between),
+        ("SELECT QUANTILE_CONT(seen, 0.5) FROM shop.sales", between),
         (
-            "SELECT PERCENTILE_CONT(0.5) WITHIN GROUP (ORDER BY seen) FROM shop_sales",
+            "SELECT PERCENTILE_CONT(0.5) WITHIN GROUP (ORDER BY seen) FROM shop.sales",
             between,
         ),
         (
-            "SELECT MEDIAN(due) FROM shop_sales",
+            "SELECT MEDIAN(due) FROM shop.sales",
             "2026-03-03T00:00:00.000",
         ),
         ("SELECT MEDIAN(t) FROM events", "2026-01-01T10:00:00.000"),
