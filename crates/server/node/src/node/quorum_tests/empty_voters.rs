@@ -36,6 +36,16 @@ impl Cluster {
 
     /// Stops all nodes, and gives the second and the third a new disk.
     async fn lose_two_disks(&mut self) {
+        // An observer would refuse to follow the survivor if it had more committed records.
+        if self.nodes.get(3).is_some_and(Option::is_some) {
+            self.drop_node(3).await;
+            let stopped_ms = SystemClock::shared().now_ms();
+            eventually("a later record on the survivor", || {
+                (self.node(0).image().provenance.timestamp_ms > stopped_ms).then_some(())
+            })
+            .await;
+        }
+
         for index in 0..self.nodes.len() {
             self.close(index).await;
         }
