@@ -401,6 +401,9 @@ def two_brokers(suite):
                 out.write(text + f"\nlog.dirs={','.join(dirs)}\nmetadata.log.dir={dirs[0]}\n")
         cluster = re.search("cluster.id=(.*)", open(f"{folders[0]}/meta.properties").read())[1]
         sh(suite.python(), os.path.join(HERE, "clients/faults_client.py"), "probe", node.bootstrap, "t")
+        if holder == "ottla":
+            # It creates these in the background after a log's first record.
+            wait_for(lambda: len(glob.glob(f"{base}/*/t-*/*.unsynced.deleted")) == 2, "the markers of both logs")
         # While nothing happens a node writes heartbeats and checkpoints.
         before = contents(base)
         ottla = suite.tool("ottla")
