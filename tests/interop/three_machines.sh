@@ -26,7 +26,7 @@ case "${0##*/} $*" in
         cp -r "${@:2:$#-2}" "/proc/$(cat "${0%/*}/../${host%:}.pid")/root/home" ;;
     "sudo "*) exec "$@" ;;
     # Like the tar, this package creates no user.
-    "apt install -y ./ottla.deb") [ -e ottla.deb ] && ln -s /opt/ottla /usr/local/bin/ottla ;;
+    "apt install -y ./ottla.deb") [ -e ottla.deb ] && ln -sf /opt/ottla /usr/local/bin/ottla ;;
     "useradd "*" ottla")
         echo ottla:x:987:987::/home/ottla:/usr/sbin/nologin >> /etc/passwd
         echo ottla:x:987: >> /etc/group ;;
