@@ -223,6 +223,10 @@ def directory_damage(suite):
         damaged = check(node)
         for name, (partition, (path, position, first)) in done.items():
             found = [it for it in damaged["findings"] if it["file"] == path and (position is None or it["position"] == position)]
+            if damages[name] is no_epochs:
+                # A crash may leave the same, because the epochs after the recovery point are written in the background.
+                assert not found, f"{name}: a false alarm: {found}"
+                continue
             assert found, f"{name}: nothing is found in {path}:{position} of {[it for it in damaged['findings'] if name in it['file']]}"
             lost = found[0]["lost"]
             assert (lost and lost["firstOffset"]) == first, f"{name}: {first} is lost, found {found[0]}"
@@ -240,9 +244,10 @@ def directory_damage(suite):
         for name in names:
             of = {kind: Partition(nodes[kind], name) for kind in nodes}
             first = done[name][1][2] if name in done else None
+            is_repaired = damages.get(name) not in (None, no_epochs)
             for kind, partition in of.items():
                 try:
-                    difference = compare(of["apache"], partition, Partition(node, name).end(), first, kind != "repair" or name in done)
+                    difference = compare(of["apache"], partition, Partition(node, name).end(), first, kind != "repair" or is_repaired)
                 except (OSError, ValueError) as error:
                     difference = repr(error)
                 if difference:
