@@ -144,5 +144,8 @@ class Tool:
         if word in self.flags:
             return True
         # The help hides former names, so the parser decides. It would also take an abbreviation.
-        is_abbreviation = sum(flag.startswith(word) for flag in self.flags) == 1
-        return not is_abbreviation and bool(output(self.suite, *self.words, word, "1"))
+        if sum(flag.startswith(word) for flag in self.flags) == 1:
+            command = [self.suite.tool("ottla"), *self.words, word]
+            done = subprocess.run(command, input="", capture_output=True, text=True, timeout=120, check=False)
+            return f" {word} needs a value" in done.stderr
+        return bool(output(self.suite, *self.words, word, "1"))
