@@ -96,10 +96,12 @@ def test_a_failed_start_says_why(options, reason):
         ottla.Broker(**options)
 
 
-def test_a_start_that_never_ends_fails(monkeypatch):
+def test_a_start_that_never_ends_fails(monkeypatch, tmp_path):
     monkeypatch.setattr(ottla, "_START_TIMEOUT_SECONDS", 1)
+    # The broker waits for this file's content.
+    os.mkfifo(tmp_path / "topics.yaml")
     with pytest.raises(RuntimeError, match="not ready after"):
-        ottla.Broker({"default.replication.factor": 3}, topics=["a"])
+        ottla.Broker(data="kept", topics=tmp_path / "topics.yaml")
 
 
 def test_a_stopped_broker_stays_stopped():
