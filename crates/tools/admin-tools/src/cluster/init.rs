@@ -383,15 +383,21 @@ fn write_all(
 /// Names the settings that have changed from `before` to `after`, and were also edited in `file`.
 fn warn_of_conflicts(session: &mut Session, file: &Path, edited: &str, before: &str, after: &str) {
     let file = file.display();
-    let [Ok(edited), Ok(before), Ok(after)] = [edited, before, after].map(properties::parse) else {
+    let own_lines: Vec<&str> = edited
+        .lines()
+        .filter(|line| before.lines().all(|it| it != *line))
+        .collect();
+    let edits = own_lines.join("\n");
+    let [Ok(edits), Ok(before), Ok(after)] = [edits.as_str(), before, after].map(properties::parse)
+    else {
         return session.warn(format_args!(
             "{file} is malformed; compare it with {file}.new"
         ));
     };
 
-    for (key, own) in &edited {
+    for (key, own) in &edits {
         let (old, new) = (before.get(key), after.get(key));
-        if old == new || [old, new].contains(&Some(own)) {
+        if old == new || new == Some(own) {
             continue;
         }
 
