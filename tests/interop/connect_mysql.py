@@ -566,7 +566,8 @@ def server_trouble(suite, kind):
         it.worker.ask("PUT", path_of("db", "pause"))
         it.worker.wait_for_state("db", "PAUSED")
         failures = it.worker.said().count("connecting again")
-        it.sql(f"INSERT INTO t SELECT n + 3, REPEAT('p', 10000) FROM {numbers(3000)}")
+        # This must not fit into the sockets' buffers, which Linux lets grow to 36 MiB.
+        it.sql(f"INSERT INTO t SELECT n + 3, REPEAT('p', 14000) FROM {numbers(3000)}")
         wait_for(lambda: "Binlog Dump" not in str(it.sql("SHOW PROCESSLIST")), "a time-out", pause=0.2)
         it.worker.ask("PUT", path_of("db", "resume"))
         it.expect(" ".join(f"c{number}" for number in range(1, 3004)))
