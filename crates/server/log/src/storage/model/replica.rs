@@ -349,8 +349,13 @@ impl Replica {
             .all_segments()
             .iter()
             .any(|it| it.base_offset() == point);
+        // A point before the first segment declares no record to be synced.
+        let covers_nothing = log
+            .all_segments()
+            .iter()
+            .all(|it| it.base_offset() >= point);
         assert!(
-            point <= log.recovery_point() + i64::from(is_rolled),
+            covers_nothing || point <= log.recovery_point() + i64::from(is_rolled),
             "{}\nthe checkpointed recovery point is {point}: {log:?}",
             self.event_log.join("\n")
         );
