@@ -55,6 +55,8 @@ SETTINGS = {
     "remote.log.delete.delay.ms": 30_000,
     "remote.log.deleted.topic.retention.ms": 120_000,
     "remote.log.sweep.interval.ms": 300_000,
+    # Backups that are older than ten minutes are thinned out, but some stay for a day. With this
+    # interval they are few beside the newer ones.
     "remote.backup.interval.ms": 20_000,
     "rsm.config.fetch.chunk.cache.retention.ms": 120_000,
     "rsm.config.fetch.indexes.cache.retention.ms": 120_000,

@@ -18,9 +18,6 @@ NOISE = {"rss_kib": 1024, "anonymous_kib": 1024, "descriptors": 4, "threads": 2,
 #: the obsolete records of __remote_log_metadata once a partition has 10,000, of 150 bytes each.
 #: The run has 15 replicas of it.
 CEILINGS = {("__remote_log_metadata", "disk_kib"): 15 * 10_000 * 150 / 1024}
-#: Superseded backups are thinned out for a day, and until then grow by the same amount whenever the
-#: run's time doubles. So their last step is 58 % of the one before it, and that of a leak 100 %.
-BACKUPS, ALLOWED_STEP_RATIO = "bucket's backups", 0.8
 #: The samples that a quarter needs to have a floor.
 MIN_SAMPLES = 3
 
@@ -33,12 +30,6 @@ def read(path: Path) -> dict[tuple[str, str], Series]:
     series = defaultdict(list)
     for seconds, subject, measure, value in csv.reader(path.read_text().split("\n")[1:-1]):
         series[subject, measure].append((float(seconds), float(value)))
-
-    # The backups have a rule of their own, so they are left out of the bucket's series.
-    for measure in ("disk_kib", "files"):
-        if ("bucket", measure) in series:
-            pairs = zip(series["bucket", measure], series[BACKUPS, measure], strict=False)
-            series["bucket", measure] = [(time, total - backups) for (time, total), (_, backups) in pairs]
     return series
 
 
@@ -56,11 +47,6 @@ def grows(levels: list[float], noise: float) -> bool:
     _, second, third, last = levels
     allowance = max(noise, ALLOWED_SHARE * third)
     return last - third > allowance or min(third - second, last - third) > allowance / 2
-
-
-def slows_down(levels: list[float]) -> bool:
-    _, second, third, last = levels
-    return last - third <= ALLOWED_STEP_RATIO * (third - second)
 
 
 def judge(path: Path) -> list[str]:
@@ -84,8 +70,6 @@ def judge(path: Path) -> list[str]:
             ceiling = CEILINGS.get((subject, measure))
             is_growing = max(values) > ceiling if ceiling else grows(levels, NOISE[measure])
             verdict = "GROWS" if is_growing else f"below {ceiling:.0f}" if ceiling else "level"
-            if is_growing and subject == BACKUPS and slows_down(levels):
-                is_growing, verdict = False, "slows down"
             cells = "".join(f"{value:10.0f}" for value in (*levels, max(values)))
             print(f"{measure:14}{subject:34}{cells}  {verdict}")
             if is_growing:

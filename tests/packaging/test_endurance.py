@@ -1,6 +1,5 @@
 """Tests the rule by which the endurance run decides that the use of a resource has levelled off."""
 
-import math
 import random
 import sys
 
@@ -38,11 +37,6 @@ class Rule(Scratch):
     def test_a_series_with_a_distant_bound_must_stay_below_it(self):
         self.judge(0, lambda minute: 50 * minute, "disk_kib", subject="__remote_log_metadata")
         self.judge(1, lambda minute: 500 * minute, "disk_kib", subject="__remote_log_metadata")
-
-    def test_only_backups_may_grow_with_the_logarithm_of_the_time(self):
-        self.judge(0, lambda minute: 200 * math.log(1 + minute), "files", subject="bucket's backups")
-        self.judge(1, lambda minute: 700 + 2 * minute, "files", subject="bucket's backups")
-        self.judge(1, lambda minute: 200 * math.log(1 + minute), "files")
 
     def test_a_restart_or_an_exit_fails(self):
         self.judge(0, lambda _: 7, "pid")
