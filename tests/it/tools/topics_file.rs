@@ -265,10 +265,11 @@ async fn only_changes_that_drop_records_need_confirmation() {
 #[tokio::test]
 async fn requests_are_batched_within_the_controllers_limit() {
     let (broker, endpoint) = metrics::start_with(&["--override", "num.partitions=9"]);
+    // The total time is counted after the response is sent, so a scrape may lack the last request.
     let requests = |api: &str| {
         metrics::value(
             &endpoint,
-            &format!("kafka_network_requestmetrics_totaltimems_count{{request=\"{api}\"}}"),
+            &format!("kafka_network_requestmetrics_localtimems_count{{request=\"{api}\"}}"),
         )
     };
     let file = |count: usize, rest: &str| {
