@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::sync::{LazyLock, Mutex};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use tempfile::TempDir;
 
 use crate::wait::{TIMEOUT, eventually};
 
@@ -14,6 +15,8 @@ use crate::wait::{TIMEOUT, eventually};
 pub struct Process {
     child: Child,
     stdout: Option<Mutex<Lines>>,
+    /// The `TMPDIR` of an ephemeral broker, which cannot remove its data when it is killed.
+    _temporary_dir: Option<TempDir>,
 }
 
 /// The standard output of a server. A thread reads it, so that the server never blocks on the pipe.
@@ -25,9 +28,26 @@ struct Lines {
 impl Process {
     pub fn spawn(command: &mut Command) -> Process {
         crate::watchdog::watch();
+        let is_ephemeral = command.get_args().any(|word| word == "--ephemeral");
+        let has_own_dir = command
+            .get_envs()
+            .any(|(name, value)| name == "TMPDIR" && value.is_some());
+        let temporary_dir =
+            (is_ephemeral && !has_own_dir).then(|| tempfile::tempdir().expect("a directory"));
+
+        if let Some(dir) = &temporary_dir {
+            command.env("TMPDIR", dir.path());
+        }
+        let child = command.spawn().expect("it starts");
+        // A test may run the command again, after this directory is gone.
+        if temporary_dir.is_some() {
+            command.env_remove("TMPDIR");
+        }
+
         Process {
-            child: command.spawn().expect("it starts"),
+            child,
             stdout: None,
+            _temporary_dir: temporary_dir,
         }
     }
 
