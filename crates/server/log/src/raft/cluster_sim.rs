@@ -3,7 +3,8 @@
 //! removed. Some runs start at kraft.version 0 and upgrade it.
 //!
 //! Each invariant is a function that runs whenever it could be violated. After all faults are
-//! healed, the replicas must converge on one leader and one log within a time limit.
+//! healed, the replicas must converge on one leader and one log within a time limit, unless a lost
+//! disk has left no voter that can win an election.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -965,6 +966,29 @@ impl Sim {
             })
     }
 
+    /// Returns whether a lost disk and an uncommitted change of voters allow no leader.
+    ///
+    /// A candidate needs a majority of the latest voter set in its own log, and a voter rejects a
+    /// candidate whose log is behind its own. Source: `KafkaRaftClient.handleVoteRequest`.
+    fn has_lost_quorum(&self) -> bool {
+        let engine = |id: i32| self.replicas[&id].engine.as_ref().expect("it runs");
+        let can_win = |candidate: &Engine| {
+            let voters = candidate.voter_set();
+            let grants_vote = |voter: &&Voter| {
+                let engine = engine(voter.key.id);
+                voter.key.matches(engine.local()) && engine.log_end() <= candidate.log_end()
+            };
+            voters.iter().filter(grants_vote).count() >= voters.majority()
+        };
+
+        let replicas = self.replicas.keys().map(|&id| engine(id));
+        let voters: Vec<&Engine> = replicas.filter(|engine| engine.is_voter()).collect();
+        let differ_in_voters = voters
+            .windows(2)
+            .any(|pair| pair[0].voter_set() != pair[1].voter_set());
+        self.has_lost_a_disk && differ_in_voters && !voters.into_iter().any(can_win)
+    }
+
     fn check_single_leader(&mut self, epoch: i32, id: i32) {
         let first = *self.leaders.entry(epoch).or_insert(id);
         assert_eq!(first, id, "two leaders of epoch {epoch}");
@@ -1044,8 +1068,9 @@ impl Sim {
     }
 }
 
-/// Runs one simulation with faults, then without, until the replicas converge.
-fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
+/// Runs one simulation with faults, then without, until the replicas converge. Returns `false` if
+/// they cannot, because the quorum is lost.
+fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> bool {
     let mut sim = Sim::new(seed, kraft_version, broken);
     sim.run_until(FAULT_PHASE_MS, |_| false);
     sim.heal();
@@ -1057,6 +1082,10 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
         .unwrap_or(0);
     let deadline_ms = sim.now_ms + CONVERGENCE_TIMEOUT_MS;
     sim.run_until(deadline_ms, |sim| sim.has_converged(end_offset));
+    if sim.has_lost_quorum() {
+        return false;
+    }
+
     assert!(
         sim.has_converged(end_offset),
         "replicas did not converge within {CONVERGENCE_TIMEOUT_MS} ms of the last fault"
@@ -1072,20 +1101,31 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) {
         voters.iter().all(|known| *known == voters[0]),
         "the replicas know different voters: {voters:?}"
     );
+    true
 }
 
 #[test]
 #[ignore = "slow"]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
-    histories::play(test, SIMULATION_RUNS, |seed| run_simulation(seed, 1, None));
+    histories::play(test, SIMULATION_RUNS, |seed| {
+        run_simulation(seed, 1, None);
+    });
+}
+
+/// Voter 1 has lost its disk. Voter 3 has the longer log, which adds a fourth voter, so it needs
+/// that node's vote. But that node has records of a later epoch, in which it is not a voter.
+#[test]
+fn only_a_rare_history_loses_the_quorum() {
+    assert!(!run_simulation(4_534_344, 1, None));
+    assert!((0..10).all(|seed| run_simulation(seed, 1, None)));
 }
 
 #[test]
 fn replicas_agree_in_random_histories_with_an_upgrade() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories_with_an_upgrade";
     histories::play(test, SIMULATION_RUNS / 2, |seed| {
-        run_simulation(seed, 0, None)
+        assert!(run_simulation(seed, 0, None));
     });
 }
 
