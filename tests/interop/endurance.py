@@ -21,7 +21,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 from endurance_rule import COLUMNS, judge
 from harness import Options, Suite
-from three_machines import Site, in_namespaces, retry
+from three_machines import Site, in_namespaces
 
 NODES = (1, 2, 3)
 SERVICES = ("schema-registry", "connect", "sql", "ui")
@@ -43,7 +43,7 @@ SETTINGS = {
     # A partition gets its files with its first record, and the churn would take hours to reach 50.
     "offsets.topic.num.partitions": 5,
     "transaction.state.log.num.partitions": 5,
-    "rlmm.config.remote.log.metadata.topic.num.partitions": 5,
+    "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
     "offsets.retention.minutes": 3,
     "offsets.retention.check.interval.ms": 30_000,
     "producer.id.expiration.ms": 600_000,
@@ -54,7 +54,8 @@ SETTINGS = {
     "remote.log.manager.task.interval.ms": 10_000,
     "remote.log.delete.delay.ms": 30_000,
     "remote.log.deleted.topic.retention.ms": 120_000,
-    "remote.log.sweep.interval.ms": 300_000,
+    "remote.log.sweep.interval.ms": 120_000,
+    "remote.log.metadata.min.obsolete.records": 100,
     # Backups that are older than ten minutes are thinned out, but some stay for a day. With this
     # interval they are few beside the newer ones.
     "remote.backup.interval.ms": 20_000,
@@ -86,10 +87,6 @@ def set_up(site: Site) -> None:
     # grow forever. Only this topic has unlimited retention.
     untier = "--add-config remote.storage.enable=false,remote.log.delete.on.disable=true"
     site.ask(f"ottla configs --alter --topic _confluent-ksql-default__command_topic {untier}")
-
-    # Its records stay for hours (see CEILINGS), so the short log.roll.ms would only add files.
-    rolls_weekly = "ottla configs set topic __remote_log_metadata segment.ms=7d --yes"
-    retry(lambda: site.ask(rolls_weekly), "the topic __remote_log_metadata")
 
 
 def status(pid: int) -> dict[str, str]:

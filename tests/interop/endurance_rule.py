@@ -14,10 +14,6 @@ COLUMNS = ("seconds", "subject", "measure", "value")
 ALLOWED_SHARE = 0.05
 #: The measures that must level off, and the change of a small value that means nothing.
 NOISE = {"rss_kib": 1024, "anonymous_kib": 1024, "descriptors": 4, "threads": 2, "disk_kib": 512, "files": 20}
-#: The series that reach their bound only after more than two hours, and that bound. A broker deletes
-#: the obsolete records of __remote_log_metadata once a partition has 10,000, of 150 bytes each.
-#: The run has 15 replicas of it.
-CEILINGS = {("__remote_log_metadata", "disk_kib"): 15 * 10_000 * 150 / 1024}
 #: The samples that a quarter needs to have a floor.
 MIN_SAMPLES = 3
 
@@ -67,9 +63,8 @@ def judge(path: Path) -> list[str]:
         elif measure == "cpu_seconds":
             cpu_seconds += max(values) - values[0]
         elif levels := floors(series, seconds):
-            ceiling = CEILINGS.get((subject, measure))
-            is_growing = max(values) > ceiling if ceiling else grows(levels, NOISE[measure])
-            verdict = "GROWS" if is_growing else f"below {ceiling:.0f}" if ceiling else "level"
+            is_growing = grows(levels, NOISE[measure])
+            verdict = "GROWS" if is_growing else "level"
             cells = "".join(f"{value:10.0f}" for value in (*levels, max(values)))
             print(f"{measure:14}{subject:34}{cells}  {verdict}")
             if is_growing:

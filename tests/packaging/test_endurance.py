@@ -34,9 +34,8 @@ class Rule(Scratch):
     def test_a_leak_that_begins_late_fails(self):
         self.judge(1, lambda minute: 20 * MIB + max(0, minute - 70) * 100)
 
-    def test_a_series_with_a_distant_bound_must_stay_below_it(self):
-        self.judge(0, lambda minute: 50 * minute, "disk_kib", subject="__remote_log_metadata")
-        self.judge(1, lambda minute: 500 * minute, "disk_kib", subject="__remote_log_metadata")
+    def test_the_metadata_of_remote_segments_must_level_off_too(self):
+        self.judge(1, lambda minute: 50 * minute, "disk_kib", subject="__remote_log_metadata")
 
     def test_a_restart_or_an_exit_fails(self):
         self.judge(0, lambda _: 7, "pid")

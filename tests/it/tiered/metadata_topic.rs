@@ -129,6 +129,19 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
     );
 }
 
+#[test]
+fn a_setting_lowers_the_minimum_of_obsolete_records() {
+    let tiered = TieredCluster::start(2, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
+    tiered.fill("deleted", "1");
+    tiered.tool("kafka-topics --delete --topic deleted");
+    // Three uploads and three deletions.
+    tiered.await_offset(METADATA_TOPIC, -1, 12);
+    assert_eq!(tiered.offset(METADATA_TOPIC, EARLIEST), 0);
+
+    tiered.alter_brokers("remote.log.metadata.min.obsolete.records=12");
+    tiered.await_offset(METADATA_TOPIC, EARLIEST, 12);
+}
+
 /// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.
 fn start_unprotected() -> TieredCluster {
     let mut tiered = TieredCluster::start(2, &[ONE_PARTITION]);

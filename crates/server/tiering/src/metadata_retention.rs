@@ -17,10 +17,6 @@ use ottla_tiered_storage::records::{Event, METADATA_TOPIC};
 use super::internal_topics::Cursor;
 use super::{Key, Tiering, text};
 
-/// Each deletion makes all brokers reload the partition, so it must remove at least this many
-/// records, and a third of the partition.
-const MIN_OBSOLETE_RECORDS: i64 = 10_000;
-
 pub(super) async fn run(tiering: Arc<Tiering>) {
     loop {
         tokio::time::sleep(
@@ -60,7 +56,11 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
         tiering.tier.lists.loaded_until(index),
         Arc::clone(tiering),
     );
-    if end - start < MIN_OBSOLETE_RECORDS || log.config().cleanup_policy.compact {
+
+    // Each deletion makes all brokers reload the partition, so it must remove at least this many
+    // records, and a third of the partition.
+    let min_obsolete = tiering.setting("remote.log.metadata.min.obsolete.records") as i64;
+    if end - start < min_obsolete || log.config().cleanup_policy.compact {
         return Ok(());
     }
     let (first_needed, last_deleted) = tiering
@@ -69,7 +69,7 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
         .await?;
     let states = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished];
     if first_needed - start - ((states.len() * last_deleted.len()) as i64)
-        < MIN_OBSOLETE_RECORDS.max((end - start) / 3)
+        < min_obsolete.max((end - start) / 3)
     {
         return Ok(());
     }

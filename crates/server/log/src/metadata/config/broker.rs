@@ -65,12 +65,13 @@ pub(super) const BROKER_CONFIGS: &[Definition] = &[
     define("remote.log.manager.fetch.quota.window.size.seconds", Int, "1", AtLeast(1), Medium),
     define("remote.fetch.max.wait.ms", Int, "500", AtLeast(1), Medium).cluster_wide(),
     define("remote.list.offsets.request.timeout.ms", Long, "30000", AtLeast(1), Medium).cluster_wide(),
-    // The next six configs are ottla-only. As internal configs, they are described only if set.
+    // The next seven configs are ottla-only. As internal configs, they are described only if set.
     define("log.remote.storage.enable", Boolean, "false", Any, Medium).cluster_wide().internal(),
     define("log.remote.upload.interval.ms", Long, "-1", AtLeast(-1), Medium).cluster_wide().internal(),
     define("remote.log.delete.delay.ms", Long, "300000", AtLeast(0), Medium).cluster_wide().internal(),
     define("remote.log.deleted.topic.retention.ms", Long, "86400000", AtLeast(0), Medium).cluster_wide().internal(),
     define("remote.log.sweep.interval.ms", Long, "21600000", AtLeast(1), Low).cluster_wide().internal(),
+    define("remote.log.metadata.min.obsolete.records", Long, "10000", AtLeast(1), Low).cluster_wide().internal(),
     no_default("remote.log.storage.takeover", String, Any, Low).cluster_wide().internal(),
     define("broker.id", Int, "-1", Any, High),
     define("message.max.bytes", Int, "1048588", AtLeast(0), High).cluster_wide(),

@@ -190,6 +190,9 @@ const DOCUMENTATION: &[(&str, &str)] = &[
     ("remote.log.delete.on.disable", "Whether remote data is deleted when a topic stops being \
                                       tiered."),
     ("remote.log.deleted.topic.retention.ms", "How long the objects of a deleted topic stay in remote storage, in milliseconds."),
+    ("remote.log.metadata.min.obsolete.records", "How many records of a partition of \
+                                                  __remote_log_metadata must be obsolete before \
+                                                  they are deleted."),
     ("remote.log.storage.system.enable", "Whether topics can be tiered."),
     ("remote.log.storage.takeover", "The code with which this cluster takes over a store that it \
                                      does not own. A broker's log has it."),
