@@ -97,6 +97,13 @@ impl OpenFiles {
     /// Adds a file that was opened, and closes another one if there are too many.
     fn enter(&self, slot: &Arc<FileSlot>) {
         let mut queue = self.queue.lock();
+        // Below the limit, which may be millions, nothing else removes the slots of deleted files.
+        if queue.len() == queue.capacity() {
+            queue.retain(|slot| slot.strong_count() > 0);
+            let left = queue.len();
+            queue.reserve(left);
+        }
+
         queue.push_back(Arc::downgrade(slot));
         OpenFiles::shrink(&mut queue, self.limit);
         self.open.store(queue.len(), Ordering::Release);
@@ -325,6 +332,23 @@ mod tests {
         }
         assert!(it.open_file_indexes().contains(&3));
         assert!(it.all.queue.lock().len() <= 3);
+    }
+
+    #[test]
+    fn dropped_files_leave_the_queue_below_the_limit() {
+        let it = files(2, 1_000_000);
+        it.files[0].open().expect("opened");
+        for _ in 0..1000 {
+            let dropped = LazyFile {
+                path: it.files[1].path().to_owned(),
+                slot: Arc::default(),
+                all: it.all,
+            };
+            dropped.open().expect("opened");
+        }
+
+        assert!(it.all.queue.lock().len() <= 8);
+        assert_eq!(it.open_file_indexes(), [0]);
     }
 
     #[test]
