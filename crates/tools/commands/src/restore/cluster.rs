@@ -359,7 +359,7 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
         line.push_str(" --secure");
     }
     if options.has("remote-config") {
-        line.push_str(", and the bucket's rsm.config.*");
+        line.push_str(", and an --override for each rsm.config.* setting");
     }
     Ok(line)
 }
