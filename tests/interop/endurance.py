@@ -45,6 +45,8 @@ SETTINGS = {
     "transaction.state.log.num.partitions": 5,
     "rlmm.config.remote.log.metadata.topic.num.partitions": 1,
     "offsets.retention.minutes": 3,
+    # A consumer that does not close its fetch session leaves it in the cache until that is full.
+    "max.incremental.fetch.session.cache.slots": 100,
     "offsets.retention.check.interval.ms": 30_000,
     "producer.id.expiration.ms": 600_000,
     "producer.id.expiration.check.interval.ms": 30_000,
@@ -56,9 +58,8 @@ SETTINGS = {
     "remote.log.deleted.topic.retention.ms": 120_000,
     "remote.log.sweep.interval.ms": 120_000,
     "remote.log.metadata.min.obsolete.records": 100,
-    # Backups that are older than ten minutes are thinned out, but some stay for a day. With this
-    # interval they are few beside the newer ones.
     "remote.backup.interval.ms": 20_000,
+    "remote.backup.version.retention.ms": 720_000,
     "rsm.config.fetch.chunk.cache.retention.ms": 120_000,
     "rsm.config.fetch.indexes.cache.retention.ms": 120_000,
     "rsm.config.fetch.manifest.cache.retention.ms": 120_000,

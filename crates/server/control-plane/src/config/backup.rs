@@ -11,8 +11,14 @@ const ENABLE: &str = "remote.backup.enable";
 const INTERVAL_MS: &str = "remote.backup.interval.ms";
 const SECRET_TOPICS: &str = "remote.backup.secret.topics";
 const SHUTDOWN_TIMEOUT_MS: &str = "remote.backup.shutdown.timeout.ms";
-pub(super) const CONFIG_NAMES: [&str; 4] =
-    [ENABLE, INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS];
+const VERSION_RETENTION_MS: &str = "remote.backup.version.retention.ms";
+pub(super) const CONFIG_NAMES: [&str; 5] = [
+    ENABLE,
+    INTERVAL_MS,
+    SECRET_TOPICS,
+    SHUTDOWN_TIMEOUT_MS,
+    VERSION_RETENTION_MS,
+];
 
 /// Matches the usual Connect and MirrorMaker config topics, which contain passwords.
 const CONNECT_CONFIG_TOPICS: &str = ".*connect.*config.*|mm2-configs.*";
@@ -21,6 +27,8 @@ pub struct BackupConfig {
     pub interval: Duration,
     /// How long the final backup may delay a shutdown. The default is below Docker's 10 s.
     pub shutdown_timeout: Duration,
+    /// How long superseded versions stay in the bucket, if not for the default time.
+    pub version_retention_ms: Option<u32>,
     secret_topics: Pattern,
     has_default_topics: bool,
 }
@@ -41,7 +49,7 @@ impl BackupConfig {
             text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>())
         };
         if !is_on(ENABLE).map_err(|_| invalid(ENABLE, "expected true or false"))? {
-            let orphan = [INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS]
+            let orphan = CONFIG_NAMES
                 .into_iter()
                 .find(|name| text(name).is_some() && text(ENABLE).is_none());
             return orphan.map_or(Ok(None), |name| {
@@ -66,12 +74,17 @@ impl BackupConfig {
         let shutdown_timeout_ms = text(SHUTDOWN_TIMEOUT_MS).map_or(Ok(8000), str::parse::<u32>);
         let shutdown_timeout_ms = shutdown_timeout_ms
             .map_err(|_| invalid(SHUTDOWN_TIMEOUT_MS, "expected a non-negative integer"))?;
+        let version_retention_ms = text(VERSION_RETENTION_MS)
+            .map(str::parse::<u32>)
+            .transpose()
+            .map_err(|_| invalid(VERSION_RETENTION_MS, "expected a non-negative integer"))?;
         let secret_topics = Pattern::whole(text(SECRET_TOPICS).unwrap_or(CONNECT_CONFIG_TOPICS));
         let secret_topics =
             secret_topics.map_err(|error| invalid(SECRET_TOPICS, &error.to_string()))?;
         Ok(Some(BackupConfig {
             interval: Duration::from_millis(interval_ms.into()),
             shutdown_timeout: Duration::from_millis(shutdown_timeout_ms.into()),
+            version_retention_ms,
             secret_topics,
             has_default_topics: text(SECRET_TOPICS).is_none(),
         }))

@@ -120,9 +120,10 @@ impl BackupLoop {
             Semaphore::new(MAX_CONCURRENT_LOGS),
             Semaphore::new(MAX_CONCURRENT_LOGS),
         );
-        let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
+        let store = Store::new(tiering.storage().clone())
+            .with_version_retention(backups.config.version_retention_ms);
         Some(Arc::new(BackupLoop {
-            broker,
+            broker: Arc::clone(broker),
             backups,
             tiering,
             store,

@@ -229,7 +229,12 @@ impl MetadataBackup {
             times.insert(name, now_ms);
         }
         store
-            .delete(&expired_versions(&times, &previous_name, now_ms))
+            .delete(&expired_versions(
+                &times,
+                &previous_name,
+                store.version_retention_ms,
+                now_ms,
+            ))
             .await?;
 
         Ok(Some(
@@ -415,7 +420,12 @@ impl Checkpoint {
         store.put(&name, &self).await?;
         times.insert(name, now_ms);
         store
-            .delete(&expired_versions(&times, &previous_name, now_ms))
+            .delete(&expired_versions(
+                &times,
+                &previous_name,
+                store.version_retention_ms,
+                now_ms,
+            ))
             .await
     }
 }

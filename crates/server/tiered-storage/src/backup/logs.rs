@@ -561,7 +561,7 @@ async fn delete_superseded(
 ) -> Result<()> {
     let (indexes, mut unused): (ModifiedTimes, _) =
         objects.into_iter().partition(|(name, _)| is_index(name));
-    let expired = expired_versions(&indexes, sound, now_ms);
+    let expired = expired_versions(&indexes, sound, store.version_retention_ms, now_ms);
 
     // Finding unused pieces takes a request for each index. Only a rewrite adds many of them, and
     // the expiry of the oldest index removes the last ones.

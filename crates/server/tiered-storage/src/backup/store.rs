@@ -117,11 +117,22 @@ impl<T> NewestVersion<T> {
 #[derive(Clone)]
 pub struct Store {
     pub(super) storage: RemoteStorage,
+    /// How long any superseded version stays.
+    pub(super) version_retention_ms: i64,
 }
 
 impl Store {
     pub fn new(storage: RemoteStorage) -> Store {
-        Store { storage }
+        Store {
+            storage,
+            version_retention_ms: super::superseded::DEFAULT_RETENTION_MS,
+        }
+    }
+
+    /// Changes how long superseded versions stay, if `ms` is given.
+    pub fn with_version_retention(mut self, ms: Option<u32>) -> Store {
+        self.version_retention_ms = ms.map_or(self.version_retention_ms, i64::from);
+        self
     }
 
     pub fn is_encrypted(&self) -> bool {
