@@ -968,8 +968,9 @@ impl Sim {
 
     /// Returns whether a lost disk and an uncommitted change of voters allow no leader.
     ///
-    /// A candidate needs a majority of the latest voter set in its own log, and a voter rejects a
-    /// candidate whose log is behind its own. Source: `KafkaRaftClient.handleVoteRequest`.
+    /// A candidate must be in the latest voter set of its own log, and needs a majority of it.
+    /// A voter rejects a candidate whose log is behind its own. Sources:
+    /// `QuorumState.transitionToProspective`, `KafkaRaftClient.handleVoteRequest`.
     fn has_lost_quorum(&self) -> bool {
         let engine = |id: i32| self.replicas[&id].engine.as_ref().expect("it runs");
         let can_win = |candidate: &Engine| {
@@ -980,13 +981,17 @@ impl Sim {
             };
             voters.iter().filter(grants_vote).count() >= voters.majority()
         };
+        let is_disputed = |candidate: &Engine| {
+            let voters = candidate.voter_set();
+            voters.iter().any(|voter| {
+                let engine = engine(voter.key.id);
+                voter.key.matches(engine.local()) && engine.voter_set() != voters
+            })
+        };
 
         let replicas = self.replicas.keys().map(|&id| engine(id));
-        let voters: Vec<&Engine> = replicas.filter(|engine| engine.is_voter()).collect();
-        let differ_in_voters = voters
-            .windows(2)
-            .any(|pair| pair[0].voter_set() != pair[1].voter_set());
-        self.has_lost_a_disk && differ_in_voters && !voters.into_iter().any(can_win)
+        let mut candidates = replicas.filter(|engine| engine.is_voter());
+        self.has_lost_a_disk && candidates.clone().any(is_disputed) && !candidates.any(can_win)
     }
 
     fn check_single_leader(&mut self, epoch: i32, id: i32) {
@@ -1113,11 +1118,14 @@ fn replicas_agree_in_random_histories() {
     });
 }
 
-/// Voter 1 has lost its disk. Voter 3 has the longer log, which adds a fourth voter, so it needs
-/// that node's vote. But that node has records of a later epoch, in which it is not a voter.
 #[test]
-fn only_a_rare_history_loses_the_quorum() {
+fn only_rare_histories_lose_the_quorum() {
+    // The voter with the longest log has added a node, and needs its vote. But that node has
+    // records of a later epoch, in which it is not a voter.
     assert!(!run_simulation(4_534_344, 1, None));
+    // Only the voter that is being removed has that record. So it is no candidate, and its longer
+    // log makes it reject the others, which need its vote.
+    assert!(!run_simulation(4_534_351, 1, None));
     assert!((0..10).all(|seed| run_simulation(seed, 1, None)));
 }
 
