@@ -302,8 +302,9 @@ impl LogLoader<'_> {
             let base_offset = self.options.log_start_offset;
             let segment =
                 Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
-            if base_offset > 0 {
-                // Only the first segment's file name records this log start offset.
+            // Only the first segment's file name records a log start offset above 0. And a marker
+            // that is already durable lets a roll skip the sync that would persist this segment.
+            if base_offset > 0 || self.unsynced_tail.start().is_some() {
                 segment.create_files()?;
                 fs::sync_dir(self.dir())?;
             }

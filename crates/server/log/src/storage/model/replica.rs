@@ -371,3 +371,10 @@ fn histories_of_a_replica_on_two_disks() {
         |seed| Replica::new(seed).run_steps(),
     );
 }
+
+/// A full truncation fails and leaves only the marker of the unsynced tail. A later power cut must
+/// not keep a rolled segment without the first one, which would move the log start offset.
+#[test]
+fn the_first_segment_after_a_failed_full_truncation_survives_a_power_cut() {
+    Replica::new(4_538_791).run_steps();
+}
