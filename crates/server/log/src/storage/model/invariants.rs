@@ -59,6 +59,16 @@ impl LogContent {
         found
     }
 
+    /// Returns where a read of committed records ends. A power cut can bring back a truncated batch
+    /// that spans the last stable offset, and no part of that batch is readable.
+    fn committed_end(&self, log: &Log) -> i64 {
+        let stable = log.last_stable_offset();
+        self.batches
+            .iter()
+            .find(|batch| batch.last_offset() >= stable)
+            .map_or(stable, |batch| batch.base_offset.min(stable))
+    }
+
     fn has(&self, offset: i64) -> bool {
         self.records
             .binary_search_by_key(&offset, |record| record.offset)
@@ -125,7 +135,7 @@ impl Model {
         );
         if self.is_compacted() {
             the_latest_value_of_each_key_is_there(self, log, &found, &transactions);
-            a_deleted_key_stays_deleted(self, log, &transactions, &read_committed);
+            a_deleted_key_stays_deleted(self, log, &found, &transactions, &read_committed);
             assert_recent_tombstones_retained(self, log, &found, &transactions);
             assert_open_transactions_intact(log, &found, &transactions);
         }
@@ -389,7 +399,7 @@ fn only_what_was_committed_is_read_committed(
     transactions: &Transactions,
     read: &ReadCommitted,
 ) {
-    let (began_at, stable) = (model.began_at, log.last_stable_offset());
+    let (began_at, stable) = (model.began_at, found.committed_end(log));
     let expected = found
         .records
         .iter()
@@ -452,6 +462,7 @@ fn the_latest_value_of_each_key_is_there(
 fn a_deleted_key_stays_deleted(
     model: &Model,
     log: &Log,
+    found: &LogContent,
     transactions: &Transactions,
     read: &ReadCommitted,
 ) {
@@ -459,7 +470,7 @@ fn a_deleted_key_stays_deleted(
     for (_, key, value) in read {
         values.insert(key, value.as_deref());
     }
-    let expected = latest_value_by_key(model, log, log.last_stable_offset(), transactions);
+    let expected = latest_value_by_key(model, log, found.committed_end(log), transactions);
     let expected = expected
         .into_iter()
         .filter_map(|(key, (_, value, _))| Some((key, value?)));

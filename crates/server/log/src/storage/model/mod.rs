@@ -575,6 +575,12 @@ fn histories_of_a_compacted_log_on_a_failing_disk() {
     }
 }
 
+/// A power cut undoes a truncation whose sync has failed, after the high watermark has advanced.
+#[test]
+fn a_high_watermark_inside_a_batch_hides_the_whole_batch() {
+    Model::new(4_540_020, true).run_steps();
+}
+
 #[test]
 fn runs_are_deterministic_per_seed() {
     for seed in 0..20 {
