@@ -287,6 +287,35 @@ fn random_histories_with_a_corrupt_old_segment() {
     });
 }
 
+/// A write that lands one batch too far leaves batches that are valid and in order, and then a gap
+/// that looks like compaction. Only the batch before them shows that they are misplaced.
+#[test]
+fn a_read_that_starts_among_misplaced_batches_does_not_skip_the_overwritten_one() {
+    for (first, count) in [(1, 3), (2, 3), (3, 3), (2, 9)] {
+        let lost_offset = 2 * (first + count) as i64;
+
+        for start in 2 * first as i64..=lost_offset {
+            let replica = Replica::with_records();
+            let (log, path) = (replica.log(), replica.segment(0));
+            let batch_bytes = log.size_bytes() as usize / BATCH_COUNT as usize;
+            let content = fs::read(&path).expect("read");
+            let misplaced = &content[first * batch_bytes..][..count * batch_bytes];
+            overwrite(&path, (first + 1) * batch_bytes, misplaced);
+
+            let mut offset = start;
+            let error = loop {
+                assert!(offset <= lost_offset, "{count} from {first}, at {start}");
+                let read = log.read(offset, 5000, true, FetchIsolation::HighWatermark);
+                let Ok(info) = &read else { break read };
+                for batch in Batches::new(&bytes_of(&info.records)).map_while(Result::ok) {
+                    offset = batch.header().next_offset();
+                }
+            };
+            assert!(is_damage(&error), "{error:?}");
+        }
+    }
+}
+
 /// Returns a replica whose second segment begins with zeroes, and the first offset there.
 fn replica_with_zeroed_segment() -> (Replica, i64) {
     let replica = Replica::with_records();

@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::internal::sync::Mutex;
 
 use super::Segment;
-use super::walk::{BatchWalker, Boundary, find_next_valid_boundary, find_trailing_batches};
+use super::walk::{
+    BatchWalker, Boundary, GAP_CHECK_BYTES, find_next_valid_boundary, find_trailing_batches,
+};
 use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -375,14 +377,17 @@ impl Segment {
         offset: i64,
         end: Boundary,
     ) -> Result<Boundary, StorageError> {
-        let mut below = offset;
+        let (mut below, mut nearest) = (offset, None);
         loop {
             let (last_offset, position) =
                 self.inner().offset_index.lookup(below.saturating_sub(1))?;
             if position <= floor.position || last_offset >= below {
                 return Ok(floor);
             }
+
             // Before Kafka 4.0 an entry could have the position of the first of several batches.
+            // Misplaced batches look the same, so such an entry counts only at a distance.
+            let is_distant = position + GAP_CHECK_BYTES <= *nearest.get_or_insert(position);
             let mut walk = BatchWalker::new(
                 window,
                 Boundary {
@@ -393,6 +398,7 @@ impl Segment {
             );
             while walk.at.position < end.position
                 && walk.at.offset <= last_offset
+                && (is_distant || walk.at.position == position)
                 && walk.step(u64::MAX)?.is_ok()
             {}
             if walk.at.position > position && walk.at.offset == last_offset + 1 {

@@ -15,9 +15,9 @@ use crate::storage::scan::ReadWindow;
 /// A batch's checksum covers everything from this byte on.
 const CRC_START_POSITION: u64 = 21;
 const READ_CHUNK_BYTES: usize = 64 << 10;
-/// How far to keep verifying after an offset gap. Misplaced copies of later batches look like a gap
-/// until the original batches resume.
-const LOOK_AHEAD_BYTES: u64 = 128 << 10;
+/// How far to keep verifying around an offset gap. Misplaced copies of later batches look like a
+/// gap until the original batches resume, and copies of earlier ones are followed by a gap.
+pub(super) const GAP_CHECK_BYTES: u64 = 128 << 10;
 /// A run of batches this long is assumed not to be embedded in a record's value.
 const MIN_VALID_RUN_BYTES: u64 = 4 << 20;
 
@@ -41,8 +41,8 @@ pub(super) struct BatchWalker<'w, 'f> {
     end: Boundary,
     /// The location of the most recent offset gap.
     pub(super) gap: Option<Boundary>,
-    /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be
-    /// too low, which only the batch before it can show.
+    /// Set by [`BatchWalker::verify`] if there is a gap after the first batch. The offsets before
+    /// the gap may then be too low, which only earlier batches can show.
     pub(super) first_unverified: bool,
     pub(super) has_seen_empty_batch: bool,
 }
@@ -159,7 +159,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             < self
                 .end
                 .position
-                .min(until.saturating_add(self.gap.map_or(1, |_| LOOK_AHEAD_BYTES)))
+                .min(until.saturating_add(self.gap.map_or(1, |_| GAP_CHECK_BYTES)))
         {
             let verified_to = if self.at.position == first {
                 u64::MAX
@@ -170,7 +170,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
                 return Ok(Err(fault));
             }
             first_end.get_or_insert(self.at);
-            self.first_unverified |= self.gap == first_end;
+            self.first_unverified |= self.gap.is_some_and(|gap| gap.position > first);
             if self.at.position <= verified_to {
                 verified = self.at;
             }
