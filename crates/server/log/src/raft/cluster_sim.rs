@@ -990,6 +990,10 @@ impl Sim {
         };
 
         let replicas = self.replicas.keys().map(|&id| engine(id));
+        if replicas.clone().any(Engine::is_leader) {
+            return false;
+        }
+
         let mut candidates = replicas.filter(|engine| engine.is_voter());
         self.has_lost_a_disk && candidates.clone().any(is_disputed) && !candidates.any(can_win)
     }
@@ -1113,9 +1117,14 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> 
 #[ignore = "slow"]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
+    let (mut runs, mut lost) = (0, 0);
     histories::play(test, SIMULATION_RUNS, |seed| {
-        run_simulation(seed, 1, None);
+        runs += 1;
+        lost += u64::from(!run_simulation(seed, 1, None));
     });
+
+    // About 0.7 % of the histories lose the quorum.
+    assert!(lost <= 3 + runs / 50, "{lost} of {runs} lose the quorum");
 }
 
 #[test]
