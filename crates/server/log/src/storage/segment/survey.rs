@@ -131,7 +131,9 @@ impl Segment {
                 return self.check_for_missing_tail(verified, end);
             }
             Ok(verified) => {
-                self.survey(from.offset, from.position + 1)?;
+                if self.is_damaged() || !self.follows_earlier_batches(&file, from, end)? {
+                    self.survey(from.offset, from.position + 1)?;
+                }
                 let damage = self
                     .damage_from(from.position)
                     .filter(|damage| damage.bytes.start < verified.position);
@@ -155,6 +157,22 @@ impl Segment {
         Ok(self
             .damage_from(from.position)
             .map_or(fault.at, |damage| start_boundary(&damage)))
+    }
+
+    /// Returns whether the headers from a confirmed boundary up to the one at `to` are in order.
+    /// Most reads of a compacted segment ask this, so it does not take the lock of a survey.
+    fn follows_earlier_batches(
+        &self,
+        file: &File,
+        to: Boundary,
+        end: Boundary,
+    ) -> Result<bool, StorageError> {
+        let mut window = self.window(file, end.position, 16 << 10);
+        let from = self.confirmed_boundary(&mut window, self.start(), to.offset, end)?;
+
+        let mut walk = BatchWalker::new(&mut window, from, end);
+        while walk.at.position < to.position && walk.step(0)?.is_ok() {}
+        Ok(walk.at.position == to.position && walk.step(0)?.is_ok())
     }
 
     /// Like [`Segment::verify`], but uses direct I/O and skips corruption. Returns the resume
