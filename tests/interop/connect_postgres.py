@@ -46,13 +46,15 @@ def config(server, name="db", **keys):
 class Scene:
     """A server with the table `t`, a broker and a worker. The connector is called `db`."""
 
-    def __init__(self, suite, name, *settings, exactly_once=False, version=None):
+    def __init__(self, suite, name, *settings, exactly_once=False, version=None, env=None):
         self.suite = suite
         self.server = Postgres(suite, f"{name}-server", *settings, version=version)
         self.sql, self.broker = self.server.sql, Ottla(suite, f"{name}-broker", *BROKER)
         self.sql(TABLE)
         more, group = (ONCE, name) if exactly_once else ([], None)
-        self.worker = Worker(suite, f"{name}-worker", self.broker, *QUICK, *more, group=group)
+        self.worker = Worker(
+            suite, f"{name}-worker", self.broker, *QUICK, *more, group=group, env=env
+        )
 
     def __enter__(self):
         return self
@@ -305,7 +307,9 @@ def published_schema(suite):
 
 def unchanged_in_flat_memory(suite):
     """The values that are read from the table count towards the size of a batch."""
-    with Scene(suite, "pg-unchanged-memory") as it:
+    # The allocator returns freed memory after a delay, which doubles the peak on a busy machine.
+    env = {**os.environ, "MIMALLOC_PURGE_DELAY": "0"}
+    with Scene(suite, "pg-unchanged-memory", env=env) as it:
         it.sql("""
             ALTER TABLE t ADD f float8[]; ALTER TABLE t ALTER f SET STORAGE EXTERNAL;
             INSERT INTO t SELECT generate_series(1, 300), '', array_fill(pi(), '{6000}')""")
