@@ -232,7 +232,10 @@ def child(suite, name):
 
     # Java's worker is killed.
     second.ask("PATCH", path_of("numbers", "config"), {"count": "500"})
-    second.wait_for_state("numbers", "RUNNING", seconds=SLOW)
+    # The state is RUNNING before the change too. A JVM that is killed while it stores the change
+    # leaves a transaction open, and nobody can read to the end of its config topic for a minute.
+    done = [{"next": 500}]
+    wait_for(lambda: [it["offset"] for it in second.offsets("numbers")] == done, "the change", SLOW)
     killed = jvm_of(first)
     os.kill(killed, signal.SIGKILL)
     wait_for(lambda: jvm_of(first) != killed, "another JVM")
