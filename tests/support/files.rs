@@ -1,5 +1,6 @@
 //! Directories for tests.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub fn copy_dir(from: &Path, to: &Path) {
@@ -27,4 +28,57 @@ pub fn repository() -> &'static Path {
         .ancestors()
         .nth(2)
         .expect("this crate is in tests/support")
+}
+
+/// The state of a topic's logs at one time, to which a power cut later returns them.
+pub struct SyncedLogs {
+    log_dir: PathBuf,
+    topic: String,
+    sizes: BTreeMap<PathBuf, u64>,
+}
+
+impl SyncedLogs {
+    /// Notes the sizes of the segments of `topic` in a log directory.
+    pub fn of(log_dir: &Path, topic: &str) -> SyncedLogs {
+        let with_size = |segment: PathBuf| {
+            let size = segment.metadata().expect("a file").len();
+            (segment, size)
+        };
+        SyncedLogs {
+            log_dir: log_dir.to_owned(),
+            topic: topic.to_owned(),
+            sizes: segments(log_dir, topic)
+                .into_iter()
+                .map(with_size)
+                .collect(),
+        }
+    }
+
+    /// Removes what was appended since. The broker must have been killed.
+    pub fn lose_later_writes(&self) {
+        for segment in segments(&self.log_dir, &self.topic) {
+            let size = self.sizes.get(&segment).copied().unwrap_or(0);
+            let file = std::fs::File::options().write(true).open(segment);
+            file.and_then(|file| file.set_len(size)).expect("truncated");
+        }
+    }
+}
+
+/// Returns the segments of all partitions of `topic` in a log directory.
+fn segments(log_dir: &Path, topic: &str) -> Vec<PathBuf> {
+    let list = |dir: &Path| {
+        let entries = std::fs::read_dir(dir).expect("listed");
+        entries.map(|entry| entry.expect("an entry").path())
+    };
+    let is_partition = |dir: &PathBuf| {
+        let name = dir.file_name().expect("a name").to_string_lossy();
+        name.rsplit_once('-').is_some_and(|(name, _)| name == topic)
+    };
+
+    let files = list(log_dir)
+        .filter(is_partition)
+        .flat_map(|dir| list(&dir));
+    files
+        .filter(|file| file.extension().is_some_and(|extension| extension == "log"))
+        .collect()
 }

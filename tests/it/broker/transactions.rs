@@ -1,5 +1,7 @@
 //! Wire-level tests of transactions: the classic protocol, transaction.version 2, and crashes.
 
+mod power_cuts;
+
 use ottla::common::topic_partition::TopicPartition;
 use ottla::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,

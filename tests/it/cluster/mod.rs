@@ -1,5 +1,6 @@
 //! Tests of three-node clusters, using real processes on loopback.
 
+mod absences;
 mod balancer;
 mod concurrent_service;
 mod coordinators;
@@ -14,6 +15,7 @@ mod init;
 mod lost_disks;
 mod moves;
 mod placement;
+mod power_cuts;
 mod probes;
 mod quarantine;
 mod rebalance;

@@ -6,6 +6,10 @@ use ottla::protocol::api_key::Api;
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
+use ottla::protocol::messages::WriteTxnMarkersRequest;
+use ottla::protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use test_support::broker::{Broker, command};
 use test_support::call::call;
 use test_support::connection::produce_request;
@@ -46,6 +50,8 @@ async fn only_a_transaction_unknown_to_its_coordinator_is_reported_as_hanging() 
         "--ephemeral",
         "--override",
         "transaction.partition.verification.enable=false",
+        "--override",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000",
     ]);
     let to = format!("--bootstrap-server {}", broker.address);
     let mut connection = broker.connect();
@@ -95,6 +101,58 @@ async fn only_a_transaction_unknown_to_its_coordinator_is_reported_as_hanging() 
     assert_has(
         &health(&format!("{to} --can-stop 7")).await,
         &["the cluster has no node 7", "exit code 1"],
+    );
+}
+
+#[tokio::test]
+async fn a_new_transaction_without_a_coordinator_is_reported_at_once() {
+    let broker = Broker::with_properties(&[
+        "transaction.partition.verification.enable=false",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000",
+    ]);
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    let mut producer = Producer::new(&mut connection, "x", false);
+    assert_eq!(producer.send("t", 0, "never added"), ErrorCode::None);
+
+    assert_has(
+        &health(&format!("--bootstrap-server {}", broker.address)).await,
+        &["problem  1 transaction hanging: t-0\n", "exit code 1"],
+    );
+}
+
+#[tokio::test]
+async fn a_transaction_whose_marker_is_rejected_is_reported() {
+    let broker = Broker::start();
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+    let mut producer = Producer::new(&mut connection, "stuck", true);
+    assert_eq!(producer.send("t", 0, "open"), ErrorCode::None);
+    // A marker with a later coordinator epoch makes the partition reject the coordinator's.
+    let marker = WritableTxnMarker {
+        producer_id: producer.producer_id,
+        producer_epoch: producer.epoch,
+        coordinator_epoch: 1000,
+        topics: vec![WritableTxnMarkerTopic {
+            name: "t".to_owned(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let request = WriteTxnMarkersRequest {
+        markers: vec![marker],
+        ..Default::default()
+    };
+    broker.connect().call(&request, 1);
+    producer.finish(false);
+
+    assert_has(
+        &health(&format!("--bootstrap-server {}", broker.address)).await,
+        &[
+            "problem  1 transaction not completing: stuck\n",
+            "exit code 1",
+        ],
     );
 }
 

@@ -128,7 +128,7 @@ fn describe_cause(
             );
         }
         Operation::AssignReplicasToDirs(_) if change_kinds.has(ChangeKind::ElectedUnclean) => {
-            "the last leader's log directory was lost, and the brokers reported their logs"
+            "no replica is known to be complete, and the brokers reported their logs"
         }
         Operation::AssignReplicasToDirs(request) => {
             return format!(
@@ -156,7 +156,7 @@ fn describe_cause(
             "the preferred replicas are in sync (auto.leader.rebalance.enable)"
         }
         Operation::Periodic(PeriodicTask::ElectUncleanLeaders) => {
-            "no replica in sync is alive (unclean.leader.election.enable)"
+            "no replica in sync is alive (unclean.leader.election.enable), or none is left"
         }
         Operation::SweepTokens(_) => "the tokens have expired",
         requested => return format!("{REQUEST_CAUSE}{}", requested.name()),

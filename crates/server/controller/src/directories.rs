@@ -113,7 +113,7 @@ impl Controller {
 
         let candidates = self.candidates(topic_id, index, partition);
         let successor = if !are_eligible_replicas_recreated(partition, &candidates) {
-            None
+            self.leader_without_eligible(partition, &candidates)
         } else if self.allows_unclean_election(&topic.name) {
             unclean_leader(&candidates)
         } else {

@@ -2,6 +2,9 @@
 //!
 //! Source: Kafka's `ReplicationControlManager`.
 
+use std::sync::Arc;
+
+use ottla_log::metadata::image::{PartitionRegistration, TopicImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::elect_leaders_response::{
@@ -11,7 +14,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::partition_change::{Election, PartitionChange};
-use super::replica_reports::unclean_leader;
+use super::replica_reports::{Candidate, are_eligible_replicas_recreated, unclean_leader};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// The maximum number of leader changes in one periodic election pass.
@@ -134,6 +137,30 @@ impl Controller {
         } else {
             None
         };
+        match (
+            self.election_record(topic, index, partition, election, winner),
+            election,
+        ) {
+            (Some(record), _) => {
+                records.push(record);
+                ApiError::none()
+            }
+            (None, Election::Preferred) => {
+                ApiError::generic(ErrorCode::PreferredLeaderNotAvailable)
+            }
+            (None, _) => ApiError::generic(ErrorCode::EligibleLeadersNotAvailable),
+        }
+    }
+
+    /// Returns the record of an election. If `winner` is set, no other replica can be elected.
+    fn election_record(
+        &self,
+        topic: &Arc<TopicImage>,
+        index: i32,
+        partition: &PartitionRegistration,
+        election: Election,
+        winner: Option<Candidate<'_>>,
+    ) -> Option<VersionedRecord> {
         let recreated = winner.and_then(|winner| Some((winner.id, winner.new_directory?)));
         let acceptable = |id: i32| match winner {
             Some(winner) => id == winner.id,
@@ -153,21 +180,30 @@ impl Controller {
                 self.min_isr(topic),
             )
         };
-        match (change.build(), election) {
-            (Some(record), _) => {
-                records.push(record);
-                ApiError::none()
-            }
-            (None, Election::Preferred) => {
-                ApiError::generic(ErrorCode::PreferredLeaderNotAvailable)
-            }
-            (None, _) => ApiError::generic(ErrorCode::EligibleLeadersNotAvailable),
-        }
+        change.build()
     }
 
-    /// Runs unclean elections for leaderless partitions whose topics allow them, and returns
-    /// whether more may remain. Needed after config changes; a returning replica triggers its own
-    /// election.
+    /// Runs the unclean election that needs no operator, if a leaderless partition can have one.
+    fn automatic_unclean_election(
+        &self,
+        topic: &Arc<TopicImage>,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> Option<VersionedRecord> {
+        let candidates = self.candidates(topic.id, index, partition);
+        let winner = if self.allows_unclean_election(&topic.name) {
+            unclean_leader(&candidates)
+        } else if are_eligible_replicas_recreated(partition, &candidates) {
+            return None;
+        } else {
+            Some(self.leader_without_eligible(partition, &candidates)?)
+        };
+        self.election_record(topic, index, partition, Election::Unclean, winner)
+    }
+
+    /// Elects leaders for the partitions whose topics allow unclean elections, or that have waited
+    /// for reports in vain. Returns whether more may remain. A returning replica normally triggers
+    /// its own election.
     pub fn elect_unclean_leaders(&mut self) -> ControllerResult<bool> {
         self.remove_outdated_reports();
 
@@ -179,15 +215,11 @@ impl Controller {
             } else {
                 0
             };
-            let mut leaderless = topic
+            let leaderless = topic
                 .partitions
                 .range(from..)
-                .filter(|(_, partition)| !partition.has_leader())
-                .peekable();
-            if leaderless.peek().is_none() || !self.allows_unclean_election(&topic.name) {
-                continue;
-            }
-            for (&index, _) in leaderless {
+                .filter(|(_, partition)| !partition.has_leader());
+            for (&index, partition) in leaderless {
                 if records.len() >= MAX_ELECTIONS_PER_PASS {
                     self.next_to_elect_uncleanly = (topic.name.clone(), index);
                     return ControllerResult {
@@ -195,14 +227,7 @@ impl Controller {
                         response: true,
                     };
                 }
-                let error = self.elect_leader(&topic.name, index, Election::Unclean, &mut records);
-                if error.code.is_error() {
-                    tracing::debug!(
-                        "could not elect an unclean leader for {}-{index}: {}",
-                        topic.name,
-                        error.code
-                    );
-                }
+                records.extend(self.automatic_unclean_election(topic, index, partition));
             }
         }
         ControllerResult {

@@ -146,6 +146,8 @@ pub struct Controller {
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
     replica_reports: replica_reports::ReplicaReports,
+    /// Until when elections wait for the reports of each broker that has just started.
+    report_deadlines: BTreeMap<i32, u64>,
     /// The finalized kraft.version. The Raft layer knows it, and the image does not contain it.
     kraft_version: i16,
     /// Whether the Raft layer can upgrade kraft.version now, or why not.
@@ -191,6 +193,7 @@ impl Controller {
             registration_offsets: BTreeMap::new(),
             sessions: sessions::Sessions::new(options.node_id, options.session_timeout_ms),
             replica_reports: BTreeMap::new(),
+            report_deadlines: BTreeMap::new(),
             kraft_version: 0,
             kraft_upgrade: Err(
                 "This controller cannot upgrade the version of this feature.".to_owned(),
@@ -236,6 +239,9 @@ impl Controller {
                 broker.in_controlled_shutdown,
                 self.now_ms,
             );
+            if !broker.fenced {
+                self.expect_reports(broker.id);
+            }
         }
         self.image = image;
         self.transaction = None;
@@ -367,6 +373,16 @@ impl Controller {
                     self.now_ms,
                 ),
                 None => self.sessions.remove(id),
+            }
+
+            let before = self.image.cluster.broker(id);
+            let is_down = delta.next().cluster.broker(id).is_some_and(|broker| {
+                broker.fenced && before.is_some_and(|before| before.epoch == broker.epoch)
+            });
+            if is_down {
+                self.report_deadlines.remove(&id);
+            } else {
+                self.expect_reports(id);
             }
         }
         self.image = Arc::new(delta.apply(delta.image().provenance));

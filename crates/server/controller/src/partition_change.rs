@@ -177,9 +177,13 @@ impl PartitionChange<'_> {
         (NO_LEADER, false)
     }
 
-    /// Returns the last known leader, which is the best choice if no replica is eligible.
+    /// Returns the last known leader if no replica is eligible, and the logs need not be compared.
+    /// Otherwise `replica_reports` chooses the leader.
     fn last_known_leader(&self, target_elr: &[i32]) -> Option<i32> {
         if !self.elr_enabled || !target_elr.is_empty() || !self.target_isr.is_empty() {
+            return None;
+        }
+        if self.target_replicas.len() > 1 && self.election != Election::Unclean {
             return None;
         }
         match self.partition.last_known_elr.as_slice() {

@@ -1,6 +1,7 @@
-//! Chooses a leader by comparing logs, when the replica that would lead has lost its disk.
+//! Chooses a leader by comparing logs, when no replica is known to have all committed records: the
+//! ISR and the ELR are empty, or the replica that would lead has lost its disk.
 //!
-//! Differs: Kafka elects the last known leader even if it is empty, and the others truncate.
+//! Differs: Kafka elects the last known leader even if it has lost records, and the others truncate.
 //!
 //! Brokers repeat the directory assignment of a leaderless partition every second, with the end of
 //! its log in a tagged field that Apache Kafka ignores. These reports are kept only in memory.
@@ -23,18 +24,24 @@ use super::Controller;
 
 const LOG_END_TAG: u32 = 10_022;
 
+/// How long after a broker's start an election waits for missing reports. They normally arrive at
+/// once, but Apache Kafka sends none.
+const REPORT_TIMEOUT_MS: u64 = 3000;
+
 /// The previous broker epoch of a broker that has started without any log. Apache Kafka and earlier
 /// releases take it for an unclean shutdown. Kafka uses -1 and -2 itself.
 pub const EMPTY_BROKER_EPOCH: i64 = -3;
 
 /// The end of a replica's log, which cannot change while the partition has no leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
     /// The partition's leader epoch when the log was read.
     pub current_leader_epoch: i32,
     /// The leader epoch of the last record, or -1.
     pub last_epoch: i32,
     pub offset: i64,
+    /// The last few leader epochs, each with its start offset. Earlier releases send none.
+    pub epoch_starts: Vec<(i32, i64)>,
 }
 
 impl LogEnd {
@@ -43,6 +50,10 @@ impl LogEnd {
         writer.i32(self.current_leader_epoch);
         writer.i32(self.last_epoch);
         writer.i64(self.offset);
+        for (epoch, start_offset) in self.epoch_starts {
+            writer.i32(epoch);
+            writer.i64(start_offset);
+        }
         fields.push(TaggedField {
             tag: LOG_END_TAG,
             data: writer.into_bytes(),
@@ -55,11 +66,22 @@ impl LogEnd {
             .iter()
             .find(|field| field.tag == LOG_END_TAG)?;
         let mut reader = Reader::new(field.data.clone());
-        Some(LogEnd {
+        let mut end = LogEnd {
             current_leader_epoch: reader.i32().ok()?,
             last_epoch: reader.i32().ok()?,
             offset: reader.i64().ok()?,
-        })
+            epoch_starts: Vec::new(),
+        };
+        while let (Ok(epoch), Ok(start_offset)) = (reader.i32(), reader.i64()) {
+            end.epoch_starts.push((epoch, start_offset));
+        }
+        Some(end)
+    }
+
+    /// Returns whether this log has a later epoch at offsets where `other` has its last records.
+    fn diverges_from(&self, other: &LogEnd) -> bool {
+        let mut starts = self.epoch_starts.iter();
+        starts.any(|&(epoch, start)| epoch > other.last_epoch && start < other.offset)
     }
 }
 
@@ -75,16 +97,16 @@ pub(super) struct ReplicaReport {
 
 /// A replica of a leaderless partition.
 #[derive(Clone, Copy)]
-pub(super) struct Candidate {
+pub(super) struct Candidate<'a> {
     pub(super) id: i32,
     /// The directory in which the replica was recreated, or `None` for a survivor.
     pub(super) new_directory: Option<Uuid>,
     /// Apache Kafka and earlier releases do not report it.
-    log_end: Option<LogEnd>,
+    log_end: Option<&'a LogEnd>,
     is_online: bool,
 }
 
-impl Candidate {
+impl Candidate<'_> {
     fn is_recreated(&self) -> bool {
         self.new_directory.is_some()
     }
@@ -173,13 +195,15 @@ impl Controller {
         let is_eligible = partition.elr.contains(&broker.id);
         let has_kept_log = match old_directory {
             // The replica was handed over, or its directory was offline.
-            LOST => is_eligible || log_end.is_none_or(|end| end.offset > 0),
+            LOST => is_eligible || log_end.as_ref().is_none_or(|end| end.offset > 0),
             _ if broker.has_online_directory(old_directory) => true,
             // The target directory of a move has failed.
-            _ => is_eligible && log_end.is_some_and(|end| end.offset > 0),
+            _ => is_eligible && log_end.as_ref().is_some_and(|end| end.offset > 0),
         };
 
-        let leader_epoch = log_end.map_or(partition.leader_epoch, |end| end.current_leader_epoch);
+        let leader_epoch = log_end
+            .as_ref()
+            .map_or(partition.leader_epoch, |end| end.current_leader_epoch);
         let new_directory = (!has_kept_log).then_some(directory);
         self.replica_reports.insert(
             key,
@@ -206,14 +230,28 @@ impl Controller {
         let leader_report =
             self.replica_reports
                 .get(&(topic_id, reported.partition_index, partition.leader));
-        let leader_end = leader_report.and_then(|report| report.log_end);
+        let leader_end = leader_report.and_then(|report| report.log_end.as_ref());
         is_empty
             && leader_end.is_some_and(|end| {
                 end.offset > 0 && end.current_leader_epoch == partition.leader_epoch - 1
             })
     }
 
+    /// Gives a broker that has registered or was unfenced time to report its logs.
+    pub(super) fn expect_reports(&mut self, broker_id: i32) {
+        self.report_deadlines
+            .insert(broker_id, self.now_ms.saturating_add(REPORT_TIMEOUT_MS));
+    }
+
+    /// Returns when [`Controller::elect_unclean_leaders`] must run for the elections that wait.
+    #[doc(hidden)]
+    pub fn next_report_deadline_ms(&self) -> Option<u64> {
+        self.report_deadlines.values().min().copied()
+    }
+
     pub(super) fn remove_outdated_reports(&mut self) {
+        self.report_deadlines
+            .retain(|_, deadline_ms| *deadline_ms > self.now_ms);
         self.replica_reports
             .retain(|&(topic_id, index, _), report| {
                 let partition = self
@@ -231,7 +269,7 @@ impl Controller {
         topic_id: Uuid,
         index: i32,
         partition: &PartitionRegistration,
-    ) -> Vec<Candidate> {
+    ) -> Vec<Candidate<'_>> {
         let candidate = |&id: &i32| {
             let broker = self.image.cluster.broker(id);
             let report = self
@@ -249,24 +287,74 @@ impl Controller {
             Candidate {
                 id,
                 new_directory,
-                log_end: report.and_then(|report| report.log_end),
+                log_end: report.and_then(|report| report.log_end.as_ref()),
                 is_online,
             }
         };
         partition.replicas.iter().map(candidate).collect()
+    }
+
+    /// Returns the leader for a partition whose ISR and ELR are empty, if it can be chosen now.
+    ///
+    /// As in Kafka, that is when the last known leader is back. Replicas that are down are not
+    /// waited for.
+    pub(super) fn leader_without_eligible<'a>(
+        &self,
+        partition: &PartitionRegistration,
+        candidates: &[Candidate<'a>],
+    ) -> Option<Candidate<'a>> {
+        if !partition.isr.is_empty() || !partition.elr.is_empty() {
+            return None;
+        }
+        let is_last_leader = |candidate: &Candidate<'_>| partition.last_known_elr == [candidate.id];
+        let Some(last_leader) = candidates.iter().copied().find(is_last_leader) else {
+            // A change of `min.insync.replicas` has cleared it, so any replica may be the best.
+            let have_all_reported = candidates.iter().all(|replica| replica.log_end.is_some());
+            return most_complete(candidates).filter(|_| have_all_reported);
+        };
+        if !last_leader.is_online || self.awaits_reports(candidates) {
+            return None;
+        }
+        let Some(last_leader_end) = last_leader.log_end else {
+            return Some(last_leader);
+        };
+
+        // A log that has diverged from the last leader's has an uncommitted tail in a later epoch.
+        let continues_last_leader = |replica: &Candidate<'_>| {
+            let end = replica.log_end;
+            replica.is_online && end.is_some_and(|end| !end.diverges_from(last_leader_end))
+        };
+        let others = candidates.iter().copied().filter(continues_last_leader);
+        // Of equal logs, the last one wins.
+        others
+            .chain([last_leader])
+            .max_by_key(Candidate::completeness)
+    }
+
+    /// Returns whether a replica on a running or starting broker may still become comparable.
+    fn awaits_reports(&self, candidates: &[Candidate<'_>]) -> bool {
+        let is_starting = |replica: &Candidate<'_>| {
+            let deadline_ms = self.report_deadlines.get(&replica.id);
+            deadline_ms.is_some_and(|deadline_ms| self.now_ms < *deadline_ms)
+        };
+        let is_missing = |replica: &Candidate<'_>| match replica.is_online {
+            true => replica.log_end.is_none(),
+            false => is_starting(replica),
+        };
+        candidates.iter().any(is_starting) && candidates.iter().any(is_missing)
     }
 }
 
 /// Returns whether every replica that a regular election could choose is recreated.
 pub(super) fn are_eligible_replicas_recreated(
     partition: &PartitionRegistration,
-    candidates: &[Candidate],
+    candidates: &[Candidate<'_>],
 ) -> bool {
     let eligible = [&partition.isr, &partition.elr, &partition.last_known_elr]
         .into_iter()
         .find(|ids| !ids.is_empty());
     let is_eligible =
-        |candidate: &&Candidate| eligible.is_some_and(|ids| ids.contains(&candidate.id));
+        |candidate: &&Candidate<'_>| eligible.is_some_and(|ids| ids.contains(&candidate.id));
     candidates.iter().any(Candidate::is_recreated)
         && candidates
             .iter()
@@ -275,7 +363,7 @@ pub(super) fn are_eligible_replicas_recreated(
 }
 
 /// Returns the replica with the most complete log, if it is known and online.
-pub(super) fn most_complete(candidates: &[Candidate]) -> Option<Candidate> {
+pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let with_records = || candidates.iter().filter(|it| it.may_have_records());
     let is_known = with_records().count() == 1 || with_records().all(|it| it.log_end.is_some());
     let best = candidates
@@ -286,7 +374,7 @@ pub(super) fn most_complete(candidates: &[Candidate]) -> Option<Candidate> {
 
 /// Returns the winner of an unclean election. Unless a replica is recreated, that is the first one
 /// that is online and not empty, so that an operator can choose it by reordering them, as in Kafka.
-pub(super) fn unclean_leader(candidates: &[Candidate]) -> Option<Candidate> {
+pub(super) fn unclean_leader<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let online = candidates.iter().copied().filter(|it| it.is_online);
     if candidates.iter().any(Candidate::is_recreated) {
         online.min_by_key(|it| Reverse(it.completeness()))

@@ -69,6 +69,10 @@ impl InterBrokerClient {
         })
     }
 
+    pub(crate) fn broker_id(&self) -> i32 {
+        self.broker_id
+    }
+
     /// Returns a partition's leader, or `None` if it is leaderless or unknown.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<LeaderLocation> {
         match self

@@ -16,6 +16,7 @@ use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
 pub use crate::storage::fs::sync_rule::block_for_sync;
 pub use crate::storage::hangs::{HangLimits, HangReport, HangWatchdog};
+pub use crate::storage::log::orphans::ORPHAN_MARKER_VERSION;
 pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;
 pub use crate::storage::log_dirs::rebuild::LogRebuild;

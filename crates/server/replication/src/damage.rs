@@ -9,7 +9,7 @@ use ottla_log::internal::damage::{DamageStats, subscribe_to_damage};
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// How long repaired corruption is still reported, because it hints at a failing disk.
 const REPORT_REPAIRED_FOR_MS: i64 = 24 * 3_600_000;
@@ -29,6 +29,11 @@ pub struct Repairs {
     /// Whether a task takes `logs_with_gaps`, so that followers can wait for it.
     #[doc(hidden)]
     pub fills_holes: AtomicBool,
+    /// The followers that need a new copy of their log, until the node takes them.
+    #[doc(hidden)]
+    pub outdated_logs: Mutex<Vec<TopicPartition>>,
+    #[doc(hidden)]
+    pub outdated_log_found: Notify,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
     /// The number of log scrubs requested so far.

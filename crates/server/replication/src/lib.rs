@@ -1,7 +1,8 @@
 //! Partition replication: the leader and follower replicas on a broker, driven by the metadata.
 //!
 //! - [`replicas::Replicas`] owns every [`partition::Partition`], and [`host`] their shared state.
-//! - [`leader`], [`follower`], [`leader_session`] and `gaps` hold the protocol logic, without I/O.
+//! - [`leader`], [`follower`], [`leader_session`], `gaps` and `absence` hold the protocol logic,
+//!   without I/O.
 //! - [`fetcher`] replicates from leaders within the [`throttle`]; [`isr_changes`] updates ISRs.
 //! - [`waiters`] parks delayed requests, and [`replica_log`] is the interface to the log.
 //! - [`append_queue`] schedules expensive appends, and `group_commit` batches fsyncs.
@@ -48,6 +49,7 @@
 //! Other locks have orders of their own, which their modules state after the words "Lock order".
 //! Code that holds one lock while it takes another adds its order here or there.
 
+mod absence;
 pub mod append_queue;
 pub(crate) mod counters;
 pub(crate) mod damage;

@@ -21,6 +21,7 @@ mod isr;
 mod last_copy;
 #[doc(hidden)]
 pub mod leader_wait;
+mod outdated;
 mod reads;
 mod stalls;
 mod state_lock;
@@ -43,6 +44,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::absence::Absence;
 use super::counters::CopyState;
 use super::gaps::Gaps;
 use super::host::Host;
@@ -122,6 +124,8 @@ pub struct Partition<L = Log> {
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
+    /// Never held while another lock of the partition is taken.
+    absence: Mutex<Absence>,
     pub(super) agreement: LastCopyTracker,
     #[doc(hidden)]
     pub copy_state: CopyState,
@@ -162,6 +166,11 @@ impl<L: ReplicaLog> Partition<L> {
                 .push(topic_partition.clone());
         }
 
+        let last_write = log
+            .as_ref()
+            .filter(|log| registration.replicas.len() > 1 && log.config().cleanup_policy.compact)
+            .and_then(|log| log.last_write());
+
         let disk = log.as_ref().and_then(|log| log.disk());
         let agreement = LastCopyTracker::new(registration.leader_epoch);
         let state = State {
@@ -190,6 +199,7 @@ impl<L: ReplicaLog> Partition<L> {
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
+            absence: Mutex::new(Absence::new(last_write)),
             agreement,
             copy_state: CopyState::default(),
         };
@@ -473,9 +483,16 @@ impl<L: ReplicaLog> Partition<L> {
         &self,
         replace: impl FnOnce() -> Result<Option<Arc<L>>, E>,
     ) -> Result<bool, E> {
+        self.swap_log(|_| replace())
+    }
+
+    fn swap_log<E>(
+        &self,
+        replace: impl FnOnce(&PartitionRegistration) -> Result<Option<Arc<L>>, E>,
+    ) -> Result<bool, E> {
         let role_change = {
             let mut state = self.state_mut();
-            let Some(log) = replace()? else {
+            let Some(log) = replace(&state.registration)? else {
                 return Ok(false);
             };
 

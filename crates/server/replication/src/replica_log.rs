@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
-use ottla_log::storage::log::{AppendInfo, FetchIsolation, LeaderAppend, Log, ReadInfo};
+use ottla_log::storage::log::{AppendInfo, FetchIsolation, LastWrite, LeaderAppend, Log, ReadInfo};
 
 pub trait ReplicaLog {
     fn config(&self) -> Arc<LogConfig>;
@@ -69,6 +69,10 @@ pub trait ReplicaLog {
     #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
     #[doc(hidden)]
+    fn last_write(&self) -> Option<LastWrite> {
+        None
+    }
+    #[doc(hidden)]
     fn has_lost_end(&self) -> bool {
         false
     }
@@ -109,6 +113,10 @@ impl ReplicaLog for Log {
 
     fn is_in_unchecked_gap(&self, offset: i64) -> bool {
         self.is_in_unchecked_gap(offset)
+    }
+
+    fn last_write(&self) -> Option<LastWrite> {
+        self.last_write()
     }
 
     fn is_tiered(&self) -> bool {

@@ -161,6 +161,27 @@ impl Replicas {
         }
     }
 
+    /// Lets the clean-shutdown files say until when the compacted replicas have kept up, so that a
+    /// short restart is not taken for an absence.
+    #[doc(hidden)]
+    pub fn save_replicated_time(&self) {
+        let image = self.image();
+        let is_compacted = |topic: &str| (self.log_configs)(&image, topic).cleanup_policy.compact;
+
+        let mut times = Vec::new();
+        for partition in self.partitions() {
+            let name = partition.topic_partition();
+            let registration = image.topics.partition(&name.topic, name.partition);
+            if registration.is_some_and(|it| it.replicas.len() > 1) && is_compacted(&name.topic) {
+                partition.note_if_in_sync(&image);
+                times.push(partition.present_ms());
+            }
+        }
+        if let Some(earliest_ms) = times.into_iter().min() {
+            self.log_dirs.set_replicated_ms(earliest_ms);
+        }
+    }
+
     /// Assigns follower partitions to the fetchers for their current leaders.
     fn assign_fetchers<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
         let (stalled, others): (Vec<_>, Vec<_>) = partitions
@@ -439,6 +460,11 @@ impl Replicas {
         }
         for (topic, changed) in delta.changed_topics() {
             for &index in &changed.partitions {
+                // This may be the change that removes the replica from the ISR.
+                if let Ok(partition) = self.partition(&topic.name, index) {
+                    partition.note_if_in_sync(delta.image());
+                }
+
                 let name = TopicPartition::new(topic.name.clone(), index);
                 if topic
                     .partition(index)
@@ -532,6 +558,7 @@ impl Replicas {
             Arc::clone(registration),
             log,
         ));
+        partition.note_present(self.log_dirs.replicated_ms());
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.register_group_commit(&partition);
         let replaced = {

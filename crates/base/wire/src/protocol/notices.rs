@@ -12,6 +12,10 @@ const TAG: u32 = 10_004;
 pub const MIN_ISR_IGNORED: &str = "minIsrOverridden";
 pub const CONFIG_OVERRIDDEN: &str = "configOverridden";
 pub const USERS_NOT_BACKED_UP: &str = "usersNotBackedUp";
+/// The broker was recently elected for partitions that had no eligible replica.
+pub const UNCLEAN_ELECTION: &str = "uncleanElection";
+/// A follower cannot replace its outdated copy of a compacted log.
+pub const COPY_FAILED: &str = "replicaCopyFailed";
 /// The broker has a request for `/can-stop`. The message is its id.
 pub const ABOUT_TO_STOP: &str = "aboutToStop";
 

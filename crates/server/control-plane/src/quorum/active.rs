@@ -379,8 +379,14 @@ impl ActiveController {
             .map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
         fencing
             .min(self.next_balance_ms)
-            .min(self.next_unclean_election_ms)
+            .min(self.unclean_election_due_ms())
             .min(self.next_no_op_ms(has_followers))
+    }
+
+    fn unclean_election_due_ms(&self) -> u64 {
+        let report_deadline_ms = self.controller.next_report_deadline_ms();
+        self.next_unclean_election_ms
+            .min(report_deadline_ms.unwrap_or(u64::MAX))
     }
 
     fn next_no_op_ms(&self, has_followers: bool) -> u64 {
@@ -413,7 +419,7 @@ impl ActiveController {
             let has_more = self.run_periodic(PeriodicTask::BalanceLeaders, log)?;
             self.next_balance_ms = now.saturating_add(if has_more { 0 } else { interval_ms });
         }
-        if now >= self.next_unclean_election_ms {
+        if now >= self.unclean_election_due_ms() {
             let has_more = self.run_periodic(PeriodicTask::ElectUncleanLeaders, log)?;
             self.next_unclean_election_ms = now.saturating_add(if has_more {
                 0

@@ -1,4 +1,4 @@
-//! Elections after a replica has lost its disk.
+//! Elections that compare logs: after a replica has lost its disk, and after a crash of all.
 
 use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use ottla_log::metadata::image::directory::LOST;
@@ -86,6 +86,8 @@ impl Cluster {
                 current_leader_epoch,
                 last_epoch,
                 offset,
+                // A later epoch than the first begins at offset 8.
+                epoch_starts: vec![(last_epoch, if last_epoch > 0 { 8 } else { 0 })],
             }
             .add_to(&mut partition.unknown_tagged_fields);
         }
@@ -290,6 +292,10 @@ fn a_replica_that_was_offline_leads_at_once_only_with_its_log() {
             if is_replaced {
                 assert_eq!(cluster.restart_and_report(1, new_disk(1), EMPTY), NO_LEADER);
             } else {
+                if offline == failed_move_target {
+                    // This report takes the replica out of the ELR, so the next one elects it.
+                    cluster.report(1, directory(1), Some((0, 10)));
+                }
                 assert_eq!(cluster.report(1, directory(1), Some((0, 10))), 1);
             }
         }
@@ -334,4 +340,80 @@ fn a_topic_with_unclean_elections_does_not_wait_for_a_survivor() {
     let mut cluster = Cluster::with_empty_last_leader(&[1, 2]);
     cluster.configure("unclean.leader.election.enable", "true");
     assert_eq!(cluster.report(1, new_disk(1), EMPTY), 1);
+}
+
+impl Cluster {
+    /// Returns a cluster whose brokers have all stopped uncleanly. Broker 3 was the last leader.
+    fn after_power_cut() -> Cluster {
+        let mut cluster = Cluster::with_replicas(&[1, 2, 3]);
+        cluster.configure("min.insync.replicas", "2");
+        [1, 2, 3].into_iter().for_each(|id| cluster.fence(id));
+        cluster
+    }
+
+    /// Lets the elections stop waiting for reports, and returns the leader.
+    fn pass_report_deadlines(&mut self) -> i32 {
+        while let Some(deadline_ms) = self.controller.next_report_deadline_ms() {
+            self.controller.set_time(deadline_ms);
+            self.run(Controller::elect_unclean_leaders);
+        }
+        self.partition("a", 0).leader
+    }
+}
+
+#[test]
+fn after_a_power_cut_the_most_complete_log_leads() {
+    for (ends, leader) in [
+        ([(0, 9), (0, 10), (0, 5)], 2),
+        ([(1, 9), (0, 10), (0, 5)], 1),
+        ([(0, 10), (0, 10), (0, 10)], 3),
+        ([(0, 9), (0, 9), (-1, 0)], 2),
+        // Broker 1 has led in epoch 1 without followers, and the others have kept their tail.
+        ([(1, 12), (0, 10), (0, 10)], 3),
+    ] {
+        // Broker 1 has left the ELR, so it is waited for only if it has started.
+        for order in ORDERS.iter().filter(|order| order[2] != 1) {
+            let mut cluster = Cluster::after_power_cut();
+            for &id in order {
+                cluster.restart_on(id, directory(id), false);
+                assert!(!cluster.partition("a", 0).has_leader());
+            }
+            cluster.replace_controller();
+
+            let leaders =
+                order.map(|id| cluster.report(id, directory(id), Some(ends[id as usize - 1])));
+            assert_eq!(leaders, [-1, -1, leader], "{ends:?} {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_is_down_is_not_waited_for() {
+    let mut cluster = Cluster::after_power_cut();
+    cluster.restart_and_report(2, directory(2), Some((0, 10)));
+    assert_eq!(cluster.restart_and_report(3, directory(3), Some((0, 5))), 2);
+}
+
+#[test]
+fn an_eligible_replica_is_still_waited_for() {
+    let mut cluster = Cluster::after_power_cut();
+    for id in [1, 3] {
+        cluster.restart_and_report(id, directory(id), Some((0, 10)));
+    }
+    assert_eq!(cluster.pass_report_deadlines(), -1);
+}
+
+#[test]
+fn brokers_that_do_not_report_delay_the_election_only_briefly() {
+    for (ends, leader) in [
+        ([None, None, None], 3),
+        ([None, Some((0, 10)), None], 3),
+        ([None, Some((0, 10)), Some((0, 5))], 2),
+    ] {
+        let mut cluster = Cluster::after_power_cut();
+        for (id, end) in (1..).zip(ends) {
+            assert_eq!(cluster.restart_and_report(id, directory(id), end), -1);
+        }
+        assert_eq!(cluster.pass_report_deadlines(), leader, "{ends:?}");
+    }
 }

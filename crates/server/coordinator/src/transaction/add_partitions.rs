@@ -22,7 +22,7 @@ impl TransactionShard {
         partitions: &BTreeSet<TopicPartition>,
         client_version: i16,
     ) -> Result<((), Effects), ErrorCode> {
-        let metadata = self.find(transactional_id)?;
+        let metadata = self.find(transactional_id, producer)?;
         if metadata.state.is_prepared() {
             // Check the state before the producer id, which a completing transaction may be
             // rotating.
@@ -55,7 +55,7 @@ impl TransactionShard {
                 .map(|partition| (partition.clone(), error))
                 .collect()
         };
-        let metadata = match self.find(transactional_id) {
+        let metadata = match self.find(transactional_id, producer) {
             Ok(metadata) => metadata,
             Err(error) => return all(error),
         };

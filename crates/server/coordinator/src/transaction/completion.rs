@@ -1,7 +1,11 @@
 //! Completes prepared transactions: sends their markers, handles the results, and retries failures.
 //! Source: `TransactionMarkerChannelManager`, `TransactionMarkerRequestCompletionHandler`.
 //!
-//! Invariant: a transaction completes only when all its existing partitions have the marker.
+//! Invariant: a transaction completes only when all its existing partitions have the marker, or a
+//! later epoch of its producer.
+//!
+//! Differs: Kafka leaves a transaction prepared for ever if a partition has a later epoch, which
+//! happens when the coordinator's log has lost its tail.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +39,9 @@ pub struct MarkersWritten {
 enum MarkerOutcome {
     Done,
     Retry,
-    /// Stop sending markers: a newer coordinator or producer epoch has fenced this write.
+    /// The partition has a later epoch of the producer, so the transaction has already ended there.
+    Superseded,
+    /// Stop sending markers: a newer coordinator has fenced this write.
     Abandon,
 }
 
@@ -45,9 +51,8 @@ fn marker_outcome(error: ErrorCode) -> MarkerOutcome {
         ErrorCode::None
         | ErrorCode::UnsupportedForMessageFormat
         | ErrorCode::UnsupportedVersion => MarkerOutcome::Done,
-        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
-            MarkerOutcome::Abandon
-        }
+        ErrorCode::InvalidProducerEpoch => MarkerOutcome::Superseded,
+        ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Abandon,
         _ => MarkerOutcome::Retry,
     }
 }
@@ -126,10 +131,16 @@ impl TransactionShard {
         let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else {
             return Effects::default();
         };
+
+        let mut ahead = None;
         for (partition, error) in &report.results {
             match marker_outcome(*error) {
                 MarkerOutcome::Done => {
                     waiting.remove(partition);
+                }
+                MarkerOutcome::Superseded => {
+                    waiting.remove(partition);
+                    ahead = Some(partition);
                 }
                 MarkerOutcome::Retry => {
                     tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry")
@@ -141,7 +152,12 @@ impl TransactionShard {
                 }
             }
         }
-        if waiting.is_empty() {
+
+        let is_complete = waiting.is_empty();
+        if let Some(partition) = ahead {
+            self.fence_diverged(id, partition);
+        }
+        if is_complete {
             return self.complete(now, id);
         }
         self.resume_later(now, id.clone());

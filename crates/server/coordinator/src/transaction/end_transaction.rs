@@ -41,7 +41,7 @@ impl TransactionShard {
         now: Now,
         request: &EndTransaction,
     ) -> Result<(ProducerIdAndEpoch, Effects), ErrorCode> {
-        let metadata = self.find(&request.transactional_id)?;
+        let metadata = self.find(&request.transactional_id, request.producer)?;
         let (answer, next) = match request.client_version {
             EPOCH_BUMP_VERSION.. => self.end_with_epoch_bump(metadata, now, request)?,
             _ => end_with_same_epoch(metadata, now, request)?,

@@ -74,11 +74,13 @@ impl TransactionShard {
         if metadata.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        if !request
-            .expected
-            .is_none_or(|expected| is_valid_producer_id(metadata, expected))
-        {
-            return Err(ErrorCode::ProducerFenced);
+        if let Some(expected) = request.expected {
+            if self.is_retry_of_replacement(id, metadata, expected) {
+                return Ok((Ok(metadata.producer()), Effects::default()));
+            }
+            if !is_valid_producer_id(metadata, expected) {
+                return Err(ErrorCode::ProducerFenced);
+            }
         }
         if metadata.state == TransactionState::Ongoing {
             let aborted = self.fenced(metadata, now)?;
@@ -103,9 +105,14 @@ impl TransactionShard {
             // latest.
             return Err(ErrorCode::UnknownServerError);
         } else {
-            metadata
+            let mut next = metadata
                 .with_next_epoch(timeout_ms, expected_epoch, now.wall_ms)
-                .ok_or(ErrorCode::ProducerFenced)?
+                .ok_or(ErrorCode::ProducerFenced)?;
+            // The epoch continues, because Flink takes epoch 0 for an id that was never used.
+            if self.needs_new_producer_id(id) {
+                next.producer_id = self.environment.next_producer_id()?;
+            }
+            next
         };
         Ok((Ok(next.producer()), self.step(id, next)))
     }

@@ -27,6 +27,7 @@ mod describe;
 mod end_transaction;
 mod expiry;
 mod init_producer_id;
+pub(crate) mod lost_state;
 pub mod metadata;
 pub mod records;
 
@@ -53,6 +54,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::runtime::{self, LogEntry, Shard};
 use super::timers::{Now, Timers};
+use lost_state::LoadedProducer;
 use records::TransactionRecord;
 
 /// The broker services that a transaction shard needs. None of them blocks.
@@ -110,6 +112,10 @@ pub struct TransactionShard {
     open: BTreeMap<String, (i64, i64)>,
     /// When open transactions were last checked, in monotonic milliseconds.
     last_check_ms: Option<i64>,
+    /// Whether the election of this coordinator may have lost records.
+    may_have_lost_records: bool,
+    /// The ids whose loaded state is not known to be complete; see `lost_state`.
+    loaded: BTreeMap<String, LoadedProducer>,
     timers: Timers<TimerKey, ()>,
 }
 
@@ -127,6 +133,8 @@ impl TransactionShard {
             awaiting_markers: BTreeMap::new(),
             open: BTreeMap::new(),
             last_check_ms: None,
+            may_have_lost_records: false,
+            loaded: BTreeMap::new(),
             timers: Timers::default(),
         }
     }
@@ -168,10 +176,16 @@ impl TransactionShard {
         }
     }
 
-    fn find(&self, transactional_id: &str) -> Result<&TransactionMetadata, ErrorCode> {
+    /// Returns the state of the transactional id in a producer's request.
+    fn find(
+        &self,
+        transactional_id: &str,
+        producer: ProducerIdAndEpoch,
+    ) -> Result<&TransactionMetadata, ErrorCode> {
         if transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
+        self.check_not_retired(transactional_id, producer)?;
         self.transactions
             .get(transactional_id)
             .ok_or(ErrorCode::InvalidProducerIdMapping)
@@ -197,6 +211,7 @@ impl Shard for TransactionShard {
     }
 
     fn replay(&mut self, _offset: i64, record: TransactionRecord) {
+        self.track_producer_id(&record.transactional_id, record.metadata.as_ref());
         if !record
             .metadata
             .as_ref()
@@ -231,6 +246,10 @@ impl Shard for TransactionShard {
 
     /// Resumes the completion of prepared transactions.
     fn on_loaded(&mut self, now: Now) -> Effects {
+        for id in self.transactions.keys() {
+            self.loaded.insert(id.clone(), LoadedProducer::Unchecked);
+        }
+
         self.track_open_transactions(now);
         self.timers.schedule(
             now,

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering};
 
 use ottla_wire::internal::sync::Mutex;
 
+use super::lost_state::{CheckedRequest, PartitionProducer};
 use super::metadata::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use super::*;
 use crate::runtime::TransactionMarker;
@@ -859,4 +860,88 @@ fn list_transactions_applies_filters() {
     );
     assert_eq!((unknown.producer_id, unknown.producer_epoch), (0, 0));
     assert_eq!((NO_PRODUCER_ID, NO_PRODUCER_EPOCH), (-1, -1));
+}
+
+#[test]
+fn a_marker_that_a_later_epoch_has_fenced_completes_the_transaction() {
+    let mut h = Harness::new(1);
+    let producer = h.init(None).expect("an identity");
+    h.add(producer, &["a"], 0).expect("added");
+    h.end(producer, false, 0).expect("decided");
+    let markers = h.take_markers().remove(0);
+
+    h.report(&markers, ErrorCode::InvalidProducerEpoch);
+    assert_eq!(h.state(), TransactionState::CompleteAbort);
+    assert_eq!(h.add(producer, &["a"], 0), Err(ErrorCode::ProducerFenced));
+
+    let next = h.init(None).expect("an identity");
+    assert_ne!(next.producer_id, producer.producer_id);
+    h.add(next, &["a"], 0).expect("added");
+}
+
+#[test]
+fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be_retried() {
+    for version in [1, 2] {
+        let mut h = Harness::new(version);
+        let old = h.init(None).expect("an identity");
+        h.restart();
+        h.shard.suspect_loss();
+
+        let new = h.init(Some(old)).expect("an identity");
+        assert_ne!(new.producer_id, old.producer_id);
+        assert_eq!(new.producer_epoch, old.producer_epoch + 1);
+        for _ in 0..2 {
+            assert_eq!(h.init(Some(old)), Ok(new));
+        }
+
+        let forgotten = ProducerIdAndEpoch {
+            producer_epoch: new.producer_epoch,
+            ..old
+        };
+        for zombie in [old, forgotten] {
+            assert_eq!(
+                h.add(zombie, &["a"], version),
+                Err(ErrorCode::ProducerFenced)
+            );
+            assert_eq!(
+                h.end(zombie, false, version),
+                Err(ErrorCode::ProducerFenced)
+            );
+        }
+        assert_eq!(h.init(Some(forgotten)), Err(ErrorCode::ProducerFenced));
+        assert_eq!(
+            h.init(None).map(|next| next.producer_id),
+            Ok(new.producer_id)
+        );
+    }
+}
+
+#[test]
+fn after_a_clean_election_the_producer_id_stays_only_if_all_partitions_agree() {
+    for (epochs_ahead, is_complete, stays) in [(0, true, true), (1, true, false), (0, false, false)]
+    {
+        let mut h = Harness::new(2);
+        let old = h.init(None).expect("an identity");
+        h.restart();
+        let to_check = |h: &Harness, request| h.shard.producer_to_check("id", request);
+        assert_eq!(to_check(&h, CheckedRequest::EndTxn), None);
+        assert_eq!(
+            to_check(&h, CheckedRequest::InitProducerId),
+            Some(old.producer_id)
+        );
+
+        let found = PartitionProducer {
+            partition: TopicPartition::new("a", 0),
+            producer: ProducerIdAndEpoch {
+                producer_epoch: old.producer_epoch + epochs_ahead,
+                ..old
+            },
+            is_in_transaction: false,
+        };
+        h.shard.compare_with_partitions("id", &[found], is_complete);
+
+        assert_eq!(to_check(&h, CheckedRequest::InitProducerId), None);
+        let new = h.init(None).expect("an identity");
+        assert_eq!(new.producer_id == old.producer_id, stays);
+    }
 }

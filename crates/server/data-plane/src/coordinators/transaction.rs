@@ -7,25 +7,27 @@
 //! Invariant: every marker's result is reported to the requesting shard, unless it was unloaded.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_coordinator::internal::confirm_leadership_on_error;
+use ottla_coordinator::internal::{CheckedRequest, confirm_leadership_on_error};
 use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::Runtime;
+use ottla_coordinator::timers::Now;
 use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
 use ottla_coordinator::transaction::{
-    EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch,
+    Effects, EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch,
     TransactionFilter, TransactionMarkers, TransactionShard, validate_init_producer_id,
 };
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::TRANSACTION_VERSION;
-use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -39,10 +41,16 @@ use super::group::GroupCoordinator;
 use super::log::CoordinatorLog;
 use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
+use super::producer_lookup::{self, Lookup, LookupAnswer, LookupSource};
 use crate::inter_broker::InterBrokerClient;
 
 /// The backoff before marker results are reported again to a shard that is still loading.
 const LOADING_BACKOFF: Duration = Duration::from_millis(20);
+
+/// After an election that may have lost records, how long EndTxn waits for the other partitions to
+/// get leaders, so that they can be compared with the coordinator's state.
+const PARTITION_WAIT_MS: u64 = 10_000;
+const LOOKUP_BACKOFF: Duration = Duration::from_millis(100);
 
 type TransactionRuntime = Runtime<TransactionShard, CoordinatorLog>;
 
@@ -53,6 +61,15 @@ pub struct TransactionCoordinator {
     markers: Arc<MarkerWriter>,
     /// Notified when a transaction is complete.
     completed: Arc<Notify>,
+    brokers: Arc<InterBrokerClient>,
+    /// The end of [`PARTITION_WAIT_MS`] after the last such election, in monotonic milliseconds.
+    partition_wait_end_ms: Arc<AtomicU64>,
+}
+
+/// The result of a request that may have to wait for a comparison with the partitions.
+enum Attempt<T> {
+    Done(T),
+    NeedsCheck { producer_id: i64 },
 }
 
 impl TransactionCoordinator {
@@ -83,7 +100,7 @@ impl TransactionCoordinator {
             groups,
             Arc::clone(&clock),
             append_timeout,
-            brokers,
+            Arc::clone(&brokers),
         ));
         let (outbox, requested) = mpsc::unbounded_channel();
         let environment: Arc<dyn Environment> = Arc::new(BrokerEnvironment {
@@ -91,9 +108,21 @@ impl TransactionCoordinator {
             replicas: Arc::clone(&replicas),
             markers: outbox,
         });
-        let shard_config = transaction_config.clone();
-        let new_shard =
-            move |_| TransactionShard::new(shard_config.clone(), Arc::clone(&environment));
+        let partition_wait_end_ms = Arc::new(AtomicU64::new(0));
+        let new_shard = {
+            let config = transaction_config.clone();
+            let replicas = Arc::clone(&replicas);
+            let wait_end_ms = Arc::clone(&partition_wait_end_ms);
+            move |partition| {
+                let mut shard = TransactionShard::new(config.clone(), Arc::clone(&environment));
+                if may_have_lost_records(&replicas, partition) {
+                    shard.suspect_loss();
+                    let now_ms = replicas.host().clock.monotonic_ms();
+                    wait_end_ms.store(now_ms + PARTITION_WAIT_MS, Ordering::Relaxed);
+                }
+                shard
+            }
+        };
         let runtime = Arc::new(Runtime::new(
             log,
             clock,
@@ -122,7 +151,13 @@ impl TransactionCoordinator {
             replicas,
             markers,
             completed,
+            brokers,
+            partition_wait_end_ms,
         }
+    }
+
+    pub(super) fn config(&self) -> &TransactionCoordinatorConfig {
+        &self.config
     }
 
     /// Returns a transactional id's `__transaction_state` partition. Uses the configured partition
@@ -142,12 +177,104 @@ impl TransactionCoordinator {
         request: InitProducerId,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         validate_init_producer_id(&self.config, &request)?;
-        let partition = self.partition_for(&request.transactional_id);
-        self.runtime
-            .write(partition, move |shard, now| {
-                shard.init_producer_id(now, &request)
-            })
+        let id = request.transactional_id.clone();
+        let init = move |shard: &mut TransactionShard, now| shard.init_producer_id(now, &request);
+        self.write_after_check(&id, CheckedRequest::InitProducerId, init)
             .await?
+    }
+
+    /// Runs an operation. If the id's loaded state may be incomplete, it is first compared with the
+    /// partitions.
+    async fn write_after_check<T: Send + 'static>(
+        &self,
+        transactional_id: &str,
+        request: CheckedRequest,
+        operation: impl Fn(&mut TransactionShard, Now) -> Result<(T, Effects), ErrorCode>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Result<T, ErrorCode> {
+        let partition = self.partition_for(transactional_id);
+        let id = transactional_id.to_owned();
+        let attempt = Arc::new(move |shard: &mut TransactionShard, now| {
+            if let Some(producer_id) = shard.producer_to_check(&id, request) {
+                return Ok((Attempt::NeedsCheck { producer_id }, Effects::default()));
+            }
+            let (answer, effects) = operation(shard, now)?;
+            Ok((Attempt::Done(answer), effects))
+        });
+
+        loop {
+            let attempt = Arc::clone(&attempt);
+            let result = self
+                .runtime
+                .write(partition, move |shard, now| attempt(shard, now));
+            let producer_id = match result.await? {
+                Attempt::Done(answer) => return Ok(answer),
+                Attempt::NeedsCheck { producer_id } => producer_id,
+            };
+
+            let lookup = Box::pin(self.look_up_partitions(producer_id, request)).await;
+            let id = transactional_id.to_owned();
+            let compare = move |shard: &mut TransactionShard, _| {
+                shard.compare_with_partitions(&id, &lookup.found, lookup.is_complete());
+            };
+            self.runtime.run_now(partition, compare).await?;
+        }
+    }
+
+    /// Returns what the partitions know of a producer. InitProducerId need not wait for offline
+    /// ones, because it can take a new producer id instead.
+    async fn look_up_partitions(&self, producer_id: i64, request: CheckedRequest) -> Lookup {
+        loop {
+            let lookup = self.look_up(LookupSource::Partitions, &[producer_id]).await;
+            let now_ms = self.replicas.host().clock.monotonic_ms();
+            let may_wait = request == CheckedRequest::EndTxn
+                && now_ms < self.partition_wait_end_ms.load(Ordering::Relaxed);
+            if !lookup.has_unavailable || !may_wait {
+                return lookup;
+            }
+            tokio::time::sleep(LOOKUP_BACKOFF).await;
+        }
+    }
+
+    /// Asks all brokers what they know of these producers.
+    pub(super) async fn look_up(&self, source: LookupSource, producer_ids: &[i64]) -> Lookup {
+        let image = self.replicas.image();
+        let answer_locally = || self.answer_lookup(source, producer_ids.to_vec());
+        producer_lookup::ask_leaders(&self.brokers, &image, source, producer_ids, answer_locally)
+            .await
+    }
+
+    /// Returns what this broker's coordinator or partitions know of these producers.
+    pub async fn answer_lookup(
+        &self,
+        source: LookupSource,
+        producer_ids: Vec<i64>,
+    ) -> LookupAnswer {
+        if source == LookupSource::Partitions {
+            let replicas = Arc::clone(&self.replicas);
+            return spawn_blocking(move || LookupAnswer::from_partitions(&replicas, &producer_ids))
+                .await
+                .unwrap_or_default();
+        }
+
+        let producer_ids = Arc::new(BTreeSet::from_iter(producer_ids));
+        let mut answer = LookupAnswer::default();
+        for partition in self.runtime.partitions() {
+            let wanted = Arc::clone(&producer_ids);
+            // Uncommitted state will do: a partition leaves it only after it has its marker.
+            let read = self.runtime.run_now(partition, move |shard, _| {
+                shard.tracked_partitions(|id| wanted.contains(&id))
+            });
+            if let Ok((tracked, leader_epoch)) = read.await {
+                answer.found.extend(tracked);
+                answer
+                    .coverage
+                    .add(topic_name::TRANSACTION_STATE, partition, leader_epoch);
+            }
+        }
+        answer
     }
 
     /// Adds partitions to a transaction. `client_version` is the client's transaction.version.
@@ -205,12 +332,13 @@ impl TransactionCoordinator {
         if request.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let partition = self.partition_for(&request.transactional_id);
+        let id = request.transactional_id.clone();
         let end = move |shard: &mut TransactionShard, now| {
             let outcome = shard.end_transaction(now, &request);
             confirm_leadership_on_error(shard, &request.transactional_id, request.producer, outcome)
         };
-        self.runtime.write(partition, end).await?
+        self.write_after_check(&id, CheckedRequest::EndTxn, end)
+            .await?
     }
 
     pub async fn list_transactions(
@@ -311,6 +439,22 @@ fn partition_for(
         .and_then(|count| i32::try_from(count).ok())
         .unwrap_or(state_log_num_partitions);
     java_hash::partition_for(transactional_id, count)
+}
+
+/// Returns whether this broker's election for a partition of the topic may have lost records.
+fn may_have_lost_records(replicas: &Replicas, partition: i32) -> bool {
+    let image = replicas.image();
+    let Some(registration) = image
+        .topics
+        .partition(topic_name::TRANSACTION_STATE, partition)
+    else {
+        return false;
+    };
+
+    // Without eligible leader replicas, the last member of the ISR is elected even after a crash.
+    let has_crashed = replicas.log_dirs().previous_broker_epoch() < 0;
+    registration.leader_recovery_state == LeaderRecoveryState::Recovering
+        || (has_crashed && registration.isr.len() == 1)
 }
 
 fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {

@@ -19,6 +19,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::add_partitions_to_txn::AddPartitions;
+use super::orphaned_transactions;
 use crate::context::Broker;
 use crate::disk_wait::DiskWait;
 
@@ -146,7 +147,13 @@ async fn verify_once(
     let errors = broker.add_partitions_to_txn.ask(call).await;
     for (partition, error) in errors {
         let error = match error {
-            ErrorCode::None => continue,
+            ErrorCode::None => {
+                if !orphaned_transactions::abort_earlier(broker, &partition, producer).await {
+                    continue;
+                }
+                // The marker may have invalidated the guard, so the verification is repeated.
+                ErrorCode::ConcurrentTransactions
+            }
             // Producers expect this error here.
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
             ErrorCode::TransactionAbortable if support == TransactionSupport::DefaultError => {

@@ -4,12 +4,20 @@
 //! Differs: Kafka counts only the ISR changes requested by the leader. This also counts changes
 //! made by the controller when a broker is fenced or shuts down.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::notices::{Notice, UNCLEAN_ELECTION};
+use ottla_wire::internal::sync::Mutex;
+
+/// How long `ottla health` reports an unclean election.
+const REPORT_UNCLEAN_FOR_MS: i64 = 24 * 3_600_000;
+const REPORTED_NAMES: usize = 3;
 
 /// Election and ISR counters since the node started.
 #[derive(Debug, Default)]
@@ -19,6 +27,9 @@ pub struct ElectionCounters {
     from_eligible: AtomicU64,
     isr_shrinks: AtomicU64,
     isr_expands: AtomicU64,
+    /// When this broker last won an unclean election, for partitions with other replicas. A single
+    /// replica has such an election after every crash.
+    elected_uncleanly_ms: Mutex<BTreeMap<TopicPartition, i64>>,
 }
 
 impl ElectionCounters {
@@ -46,6 +57,31 @@ impl ElectionCounters {
     pub fn elr_elections(&self) -> u64 {
         self.from_eligible.load(Ordering::Relaxed)
     }
+
+    /// Tells `ottla health` of the unclean elections that this broker has won in the last day.
+    pub fn unclean_notice(&self, now_ms: i64) -> Option<Notice> {
+        let mut elected = self.elected_uncleanly_ms.lock();
+        elected.retain(|_, at_ms| now_ms - *at_ms < REPORT_UNCLEAN_FOR_MS);
+        let minutes_ago = (now_ms - elected.values().max()?).max(0) / 60_000;
+
+        let shown = elected.keys().take(REPORTED_NAMES);
+        let mut names = shown
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        if elected.len() > REPORTED_NAMES {
+            names += &format!(" and {} more", elected.len() - REPORTED_NAMES);
+        }
+
+        let message = format!(
+            "broker {} was elected {minutes_ago} min ago although no replica was known to have \
+             all records: {names}",
+            self.node_id
+        );
+        let advice = "nothing is lost if all replicas merely crashed. After a power failure or an \
+                      unclean election, the last records may be. This warning ends after a day";
+        Some([UNCLEAN_ELECTION.to_owned(), message, advice.to_owned()])
+    }
 }
 
 impl Publisher for ElectionCounters {
@@ -54,6 +90,11 @@ impl Publisher for ElectionCounters {
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        for topic in delta.deleted_topics() {
+            let mut elected = self.elected_uncleanly_ms.lock();
+            elected.retain(|name, _| name.topic != topic.name);
+        }
+
         for (topic, changes) in delta.changed_topics() {
             // The first leader of a new partition does not count as an election.
             let Some(before) = delta.image().topics.topic_by_id(topic.id) else {
@@ -84,6 +125,11 @@ impl Publisher for ElectionCounters {
                 }
                 if after.leader_recovery_state == LeaderRecoveryState::Recovering {
                     self.unclean.fetch_add(1, Ordering::Relaxed);
+                    if after.leader == self.node_id && after.replicas.len() > 1 {
+                        let name = TopicPartition::new(topic.name.clone(), index);
+                        let at_ms = image.provenance.timestamp_ms;
+                        self.elected_uncleanly_ms.lock().insert(name, at_ms);
+                    }
                 }
                 if before.elr.contains(&after.leader) {
                     self.from_eligible.fetch_add(1, Ordering::Relaxed);

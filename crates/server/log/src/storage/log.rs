@@ -29,8 +29,8 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `small_files`, `swap`, `repair`, and for tiered topics `tier`, `upload`,
-//! `local_retention` and `continuation`.
+//! `flush_settings`, `small_files`, `swap`, `repair`, `orphans`, and for tiered topics `tier`,
+//! `upload`, `local_retention` and `continuation`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -63,12 +63,12 @@ mod append;
 pub(crate) mod cold_reads;
 pub(crate) mod continuation;
 mod deletion;
-mod duplicates;
 mod flush;
 mod flush_settings;
 mod gaps;
 mod local_retention;
 mod offsets;
+pub(crate) mod orphans;
 mod quarantine;
 mod read;
 pub(crate) mod repair;
@@ -102,6 +102,14 @@ pub struct ActiveProducer {
     pub coordinator_epoch: i32,
     /// -1 if no transaction is open.
     pub current_txn_start_offset: i64,
+}
+
+/// What the files of a log show about the time of its last append.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct LastWrite {
+    pub modified_ms: i64,
+    pub max_timestamp: i64,
 }
 
 /// How to open a log.
@@ -590,6 +598,14 @@ impl Log {
         self.epochs().epoch_of(offset)
     }
 
+    /// Returns the last `count` leader epochs, each with its start offset.
+    #[doc(hidden)]
+    pub fn last_epoch_starts(&self, count: usize) -> Vec<(i32, i64)> {
+        let epochs = self.epochs();
+        let entries = epochs.entries();
+        entries[entries.len().saturating_sub(count)..].to_vec()
+    }
+
     /// For OffsetForLeaderEpoch: returns the largest epoch not above `leader_epoch` and its end
     /// offset, or None if the epoch is unknown.
     pub fn end_offset_for_epoch(&self, leader_epoch: i32) -> Option<(i32, i64)> {
@@ -665,6 +681,17 @@ impl Log {
     /// Returns the base offset of the oldest segment.
     pub fn first_segment_base_offset(&self) -> i64 {
         self.segments().keys().next().copied().unwrap_or(0)
+    }
+
+    /// Returns when the last segment with records was written, and its largest timestamp.
+    #[doc(hidden)]
+    pub fn last_write(&self) -> Option<LastWrite> {
+        let segments = self.all_segments();
+        let segment = segments.iter().rfind(|segment| segment.size_bytes() > 0)?;
+        Some(LastWrite {
+            modified_ms: fs::modified_ms(segment.path()).ok()?,
+            max_timestamp: segment.max_timestamp().ok()?,
+        })
     }
 
     pub fn segment_count(&self) -> usize {

@@ -52,6 +52,7 @@ mod strays;
 mod watching;
 
 use by_partition::{HostedLog, LogsByPartition};
+use clean_shutdown::LastShutdown;
 pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::SharedCleanerState;
@@ -178,6 +179,7 @@ pub struct LogDirs {
     options: LogDirsOptions,
     cluster_id: String,
     previous_broker_epoch: AtomicI64,
+    replicated_ms: AtomicI64,
     /// A separate `metadata.log.dir`, which is locked and monitored but has no partitions.
     metadata_only_dir: Option<Dir>,
     dirs: Vec<Dir>,
@@ -233,11 +235,13 @@ impl LogDirs {
         };
         let (mut dirs, mut clusters, mut broker_epochs) =
             (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut replicated_times = Vec::new();
         for path in &options.dirs {
             match open_dir(path, &options) {
-                Ok((dir, cluster_id, broker_epoch)) => {
+                Ok((dir, cluster_id, last_shutdown)) => {
                     clusters.insert(cluster_id);
-                    broker_epochs.insert(broker_epoch);
+                    broker_epochs.insert(last_shutdown.broker_epoch);
+                    replicated_times.push(last_shutdown.replicated_ms);
                     dirs.push(dir);
                 }
                 Err(OpenError::Storage(error)) if options.dirs.len() > 1 => {
@@ -282,6 +286,7 @@ impl LogDirs {
             options,
             cluster_id,
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
+            replicated_ms: AtomicI64::new(replicated_times.into_iter().min().unwrap_or(0)),
             metadata_only_dir,
             dirs,
             creating: Mutex::default(),
@@ -693,9 +698,11 @@ impl LogDirs {
                     .iter()
                     .all(|duplicate| duplicate.dir != index);
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
-                let _ = dir
-                    .health
-                    .note(clean_shutdown::write(&dir.path, broker_epoch));
+                let _ = dir.health.note(clean_shutdown::write(
+                    &dir.path,
+                    broker_epoch,
+                    self.replicated_ms(),
+                ));
             }
         }
         dir.unlock();
@@ -762,7 +769,10 @@ pub(crate) fn is_in_use(path: &Path) -> Result<bool, StorageError> {
 }
 
 /// Locks one directory. Returns it with its cluster id and the broker epoch of its last clean stop.
-fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64), OpenError> {
+fn open_dir(
+    path: &Path,
+    options: &LogDirsOptions,
+) -> Result<(Dir, String, LastShutdown), OpenError> {
     if !fs::is_dir(path) {
         // Distinguish a failing disk from an unformatted directory.
         fs::size(path)?;
@@ -787,12 +797,12 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
             id
         }
     };
-    let (had_clean_shutdown, broker_epoch) = clean_shutdown::read(path)?;
+    let last_shutdown = clean_shutdown::read(path)?;
     let dir = Dir {
         path: path.to_owned(),
         id,
         health: Arc::default(),
-        had_clean_shutdown,
+        had_clean_shutdown: last_shutdown.is_clean,
         cordoned: AtomicBool::new(false),
         loaded: AtomicBool::new(false),
         gone: Mutex::default(),
@@ -800,7 +810,7 @@ fn open_dir(path: &Path, options: &LogDirsOptions) -> Result<(Dir, String, i64),
         naming: letter_case::is_case_insensitive(path).then(Mutex::default),
         lock: Mutex::new(Some(lock)),
     };
-    Ok((dir, properties.cluster_id, broker_epoch))
+    Ok((dir, properties.cluster_id, last_shutdown))
 }
 
 /// Returns the date for the comment of a properties file, in Java's format.

@@ -135,6 +135,17 @@ impl ProducerEntry {
         self.last_timestamp = next.last_timestamp;
     }
 
+    fn describe(&self, producer_id: i64) -> ActiveProducer {
+        ActiveProducer {
+            producer_id,
+            producer_epoch: self.producer_epoch,
+            last_sequence: self.last_sequence(),
+            last_timestamp: self.last_timestamp,
+            coordinator_epoch: self.coordinator_epoch,
+            current_txn_start_offset: self.current_txn_first_offset.unwrap_or(-1),
+        }
+    }
+
     fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         self.current_txn_first_offset.is_none() && now_ms - self.last_timestamp >= expiration_ms
     }
@@ -280,9 +291,10 @@ impl ProducerState {
     /// Adds the recent batches from `replayed`, since a snapshot has only each producer's last.
     pub(super) fn merge_cached_batches(&mut self, mut replayed: ProducerState) {
         for (id, entry) in &mut self.producers {
+            // Timestamps are not compared, because a snapshot may have that of a later marker.
             if let Some(known) = replayed.producers.remove(id)
-                && (known.producer_epoch, known.batches.back())
-                    == (entry.producer_epoch, entry.batches.back())
+                && known.producer_epoch == entry.producer_epoch
+                && known.last_data_offset() == entry.last_data_offset()
             {
                 entry.batches = known.batches;
             }
@@ -342,19 +354,6 @@ impl ProducerState {
                 && known.last_sequence == batch.last_sequence
         };
         entry.batches.iter().find(same).copied()
-    }
-
-    /// Returns the producer's oldest cached offset if `batch` may be an older one of its last five.
-    pub(super) fn uncached_batches_end_offset(&self, batch: &ProducerBatch) -> Option<i64> {
-        let entry = self
-            .producers
-            .get(&batch.producer_id)
-            .filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
-        let oldest = entry
-            .batches
-            .front()
-            .filter(|_| entry.batches.len() < NUM_BATCHES_TO_RETAIN)?;
-        (batch.last_sequence < oldest.first_sequence()).then(|| oldest.first_offset())
     }
 
     /// Returns whether the producer has an open transaction in this epoch. A transaction of an
@@ -447,15 +446,20 @@ impl ProducerState {
     }
 
     pub(super) fn active_producers(&self) -> Vec<ActiveProducer> {
-        let active = |(&producer_id, entry): (&i64, &ProducerEntry)| ActiveProducer {
-            producer_id,
-            producer_epoch: entry.producer_epoch,
-            last_sequence: entry.last_sequence(),
-            last_timestamp: entry.last_timestamp,
-            coordinator_epoch: entry.coordinator_epoch,
-            current_txn_start_offset: entry.current_txn_first_offset.unwrap_or(-1),
-        };
-        self.producers.iter().map(active).collect()
+        let producers = self.producers.iter();
+        producers.map(|(&id, entry)| entry.describe(id)).collect()
+    }
+
+    pub(super) fn active_producer(&self, producer_id: i64) -> Option<ActiveProducer> {
+        let entry = self.producers.get(&producer_id)?;
+        Some(entry.describe(producer_id))
+    }
+
+    /// Returns the producers that have an open transaction.
+    pub(super) fn open_transactions(&self) -> Vec<ActiveProducer> {
+        let open = self.ongoing.values();
+        open.filter_map(|txn| self.active_producer(txn.producer_id))
+            .collect()
     }
 
     /// Returns the epoch and offset of each producer's last data batch. Compaction keeps these

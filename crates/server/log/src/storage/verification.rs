@@ -14,7 +14,7 @@
 //! refused. Otherwise a batch whose predecessor is still being verified would become the producer's
 //! first batch, and the predecessor would be out of order for ever.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// A unique token for one transaction verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub(super) struct Verification {
 pub(super) struct Verifications {
     by_producer: HashMap<i64, Verification>,
     guards: u64,
+    /// The producers whose open transaction may be an orphan, until their next append.
+    watched: HashSet<i64>,
 }
 
 impl Verifications {
@@ -84,10 +86,23 @@ impl Verifications {
                 == guard
     }
 
+    /// Watches a producer until its next append. Returns whether it was being watched already.
+    pub(super) fn watch(&mut self, producer_id: i64) -> bool {
+        !self.watched.insert(producer_id)
+    }
+
+    pub(super) fn is_watched(&self, producer_id: i64) -> bool {
+        self.watched.contains(&producer_id)
+    }
+
     /// Clears the producer's verification after a transactional batch or a marker is appended. The
     /// previous transaction's marker does not clear the next transaction's verification, which
     /// already has the marker's epoch.
     pub(super) fn on_append(&mut self, producer_id: i64, producer_epoch: i16, is_marker: bool) {
+        if !self.watched.is_empty() {
+            self.watched.remove(&producer_id);
+        }
+
         let is_for_the_next = |verification: &Verification| {
             is_marker
                 && verification.supports_epoch_bump

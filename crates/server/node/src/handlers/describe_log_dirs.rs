@@ -29,6 +29,7 @@ use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResp
 
 use crate::backup::before_deletion;
 use crate::backup::rounds::BackupLoop;
+use crate::node::repairs::recopy;
 use crate::{can_stop, service_states, tier_report};
 
 /// With this tagged field, a broker asks for a test write in each directory. The size of those
@@ -118,6 +119,13 @@ pub(crate) async fn handle(
         let mut found = overridden_settings(&broker.image(), broker.dynamic_config.static_config());
         found.extend(BackupLoop::from_broker(broker).and_then(|it| it.users_notice()));
         found.extend(can_stop::notice(broker.node_id()));
+        found.extend(
+            broker
+                .metrics
+                .elections
+                .unclean_notice(broker.clock.now_ms()),
+        );
+        found.extend(recopy::notice(broker));
         notices::add_to(&mut response.unknown_tagged_fields, &found);
     }
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {

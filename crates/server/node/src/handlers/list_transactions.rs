@@ -4,6 +4,8 @@
 //! - Since version 1, clients can filter by minimum transaction duration (KIP-994).
 //! - Since version 2, clients can filter by a regex for the whole transactional id (KIP-1152).
 //!
+//! With a tagged field, another broker looks up producers; see `producer_lookup`.
+//!
 //! Differs: the regular expressions do not support look-around and back references.
 
 use std::sync::Arc;
@@ -11,7 +13,9 @@ use std::sync::Arc;
 use ottla_coordinator::transaction::{TransactionFilter, TransactionState};
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
+use ottla_data_plane::coordinators::producer_lookup::LookupSource;
 use ottla_server_common::request_context::RequestContext;
+use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use regex::Regex;
@@ -27,6 +31,16 @@ pub(crate) async fn handle(
         error_code: error.code(),
         ..Default::default()
     };
+    if let Some(source) = LookupSource::of(&request) {
+        if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
+            return failed(error);
+        }
+        ctx.exempt_from_quotas();
+        let producer_ids = request.producer_id_filters;
+        let answer = broker.transactions.answer_lookup(source, producer_ids);
+        return answer.await.into_response();
+    }
+
     let pattern = match request
         .transactional_id_pattern
         .filter(|pattern| !pattern.is_empty())

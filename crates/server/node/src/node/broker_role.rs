@@ -347,6 +347,7 @@ impl BrokerRole {
         disks
             .await_unless_hung(None, self.broker.replicas.stop_fetching())
             .await;
+        self.broker.replicas.save_replicated_time();
         if let Some(last_backup) = last_backup {
             disks
                 .await_unless_hung(None, Box::pin(last_backup.make()))

@@ -28,6 +28,8 @@ use tracing::{debug, warn};
 pub(super) const MAX_PER_REQUEST: usize = 2250;
 /// How often the directories are compared with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How many of its last leader epochs a log reports, to show whether it has diverged from another.
+const REPORTED_EPOCHS: usize = 8;
 
 /// Returns the broker epoch of the last clean shutdown, or a negative one if records may have been
 /// lost since. `image` is the local metadata from before this startup.
@@ -190,15 +192,19 @@ fn unreported_failures(
 /// replaced directories. Without this, partitions in a failed directory would keep their leader,
 /// and replicas in a new directory could never lead. Source: `AssignmentsManager`.
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
-    let mut shutdown = broker.shutdown_signal();
     // The last metadata and directory state for which all assignments were up to date.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
     let mut refusal_changes = 0;
-    while timeout(INTERVAL, shutdown.wait_for(is_stopping))
-        .await
-        .is_err()
-    {
-        let (image, directories) = (broker.image(), broker.replicas.log_dirs().directories());
+    let mut newest_broker_epoch = None;
+    loop {
+        // An election after a crash waits for the reports when a broker has registered again.
+        let has_new_broker =
+            |image: &MetadataImage| last_registration(image) != newest_broker_epoch;
+        let _ = timeout(INTERVAL, broker.metadata.wait_for(has_new_broker)).await;
+
+        let image = broker.image();
+        let directories = broker.replicas.log_dirs().directories();
+        newest_broker_epoch = last_registration(&image);
         if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes())
             != refusal_changes
         {
@@ -228,6 +234,15 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
             }
         }
     }
+}
+
+fn last_registration(image: &MetadataImage) -> Option<i64> {
+    image
+        .cluster
+        .brokers
+        .values()
+        .map(|broker| broker.epoch)
+        .max()
 }
 
 /// Cheaply checks whether two images have the same replica directory assignments. In an idle
@@ -323,6 +338,7 @@ fn log_end(broker: &Broker, image: &MetadataImage, topic_id: Uuid, index: i32) -
         current_leader_epoch,
         last_epoch,
         offset,
+        epoch_starts: log.last_epoch_starts(REPORTED_EPOCHS),
     })
 }
 

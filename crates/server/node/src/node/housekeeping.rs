@@ -12,6 +12,7 @@
 //!   being moved, and after a change of topics.
 //! - Every 5 seconds: write the high watermarks and remove padding. This visits all logs, but only
 //!   after a write.
+//! - Every 10 seconds: look for orphaned transactions. This visits the offsets of each led log.
 //! - Every 15 seconds: shrink ISRs. This visits a flag of each partition, and the partitions in
 //!   which a follower may lag.
 //! - Every 15 seconds: choose a log to compact. This visits the logs with compaction.
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use ottla_control_plane::config::{BrokerConfig, ScrubConfig};
 use ottla_data_plane::context::Broker;
+use ottla_data_plane::coordinators::orphaned_transactions;
 use ottla_data_plane::share::dead_letters;
 use ottla_log::internal::stall_ended;
 use ottla_log::storage::cleaner::CleanerConfig;
@@ -77,6 +79,7 @@ pub(super) fn start(
     )));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
+    tasks.spawn(boxed(repairs::recopy::run(Arc::clone(broker))));
     tasks.spawn(boxed(run_until_shutdown(
         broker,
         repairs::holes::run(Arc::clone(broker)),
@@ -84,6 +87,10 @@ pub(super) fn start(
     tasks.spawn(boxed(run_until_shutdown(
         broker,
         dead_letters::writer::run(Arc::clone(broker)),
+    )));
+    tasks.spawn(boxed(run_until_shutdown(
+        broker,
+        orphaned_transactions::run(Arc::clone(broker)),
     )));
     if let Some(tiering) = &broker.tiering {
         tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));

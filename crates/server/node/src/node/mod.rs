@@ -15,7 +15,7 @@ mod memory_file;
 mod missing_disk;
 mod parts;
 mod pauses;
-mod repairs;
+pub(crate) mod repairs;
 pub(crate) mod replica_moves;
 mod replication;
 mod scrubs;

@@ -37,6 +37,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns the fetch position: the first unverified offset gap, or else the log end offset.
     pub fn position(&self, leader_epoch: i32) -> Result<Position, PartitionAppendError> {
+        self.prepare_fetch()?;
         self.follow(leader_epoch, |_| Ok(()))
     }
 
@@ -54,6 +55,10 @@ impl<L: ReplicaLog> Partition<L> {
                 return Ok(());
             }
             self.agreement.agree(leader_epoch);
+            if self.detect_outdated(log, fetched) {
+                return Ok(());
+            }
+
             let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
             let appended = match self.gaps().batches_before_hole(
                 &config,
@@ -81,6 +86,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             if log.log_end_offset() >= fetched.high_watermark {
                 self.gaps().set_caught_up(Some(config));
+                self.absence.lock().note_caught_up();
             }
             advanced = log.maybe_increment_high_watermark(fetched.high_watermark);
             advanced |= log.maybe_increment_log_start_offset(fetched.log_start_offset)?;
@@ -89,6 +95,7 @@ impl<L: ReplicaLog> Partition<L> {
         if advanced {
             self.waiters.wake_all();
         }
+        self.prepare_fetch()?;
         position
     }
 

@@ -9,7 +9,9 @@ use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
 use ottla_log::internal::quarantine::QuarantineEntry;
 use ottla_wire::internal::Collect;
-use ottla_wire::internal::notices::{CONFIG_OVERRIDDEN, MIN_ISR_IGNORED};
+use ottla_wire::internal::notices::{
+    CONFIG_OVERRIDDEN, COPY_FAILED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
+};
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
@@ -426,6 +428,9 @@ fn check_partitions(facts: &Snapshot) -> Check {
     {
         check.mark_effect(kind, is_effect);
     }
+    check.add_notices(facts, COPY_FAILED, Status::Problem, false);
+    check.add_notices(facts, UNCLEAN_ELECTION, Status::Warning, false);
+
     let moves = if moving > 0 {
         format!(", {moving} being moved")
     } else {
@@ -775,7 +780,8 @@ fn check_transactions(facts: &Snapshot) -> Check {
     for partition in &facts.hanging {
         hanging.add(format_args!("{partition}"));
     }
-    let advice = "read_committed consumers are stuck there; list them with 'ottla transactions \
+    let advice = "read_committed consumers are stuck there. ottla's brokers abort them \
+                  within a minute; otherwise list the old ones with 'ottla transactions \
                   find-hanging', and abort each";
     check.list(
         Status::Problem,
@@ -784,6 +790,21 @@ fn check_transactions(facts: &Snapshot) -> Check {
         "hanging",
         advice,
     );
+
+    let mut incomplete = AffectedItems::new("transaction");
+    for transactional_id in &facts.incomplete {
+        incomplete.add(format_args!("{transactional_id}"));
+    }
+    let advice = "their producers wait until every partition has the marker; find the coordinator \
+                  with 'ottla transactions list', and read its log";
+    check.list(
+        Status::Problem,
+        "transactionIncomplete",
+        incomplete,
+        "not completing",
+        advice,
+    );
+
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_hanging.as_ref());
     check.summary = "none hangs".to_owned();

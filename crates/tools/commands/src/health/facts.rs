@@ -49,6 +49,8 @@ pub(super) struct Snapshot {
     pub(super) hanging: Vec<TopicPartition>,
     /// Why `hanging` may be incomplete.
     pub(super) unlisted_hanging: Option<DataGap>,
+    /// The transactional ids whose last transaction does not get its markers.
+    pub(super) incomplete: Vec<String>,
     /// The tiered storage report of each broker that has or needs a bucket. Apache Kafka has none.
     pub(super) tiers: BTreeMap<i32, TierReport>,
     pub(super) uploads: Vec<Upload>,

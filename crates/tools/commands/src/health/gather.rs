@@ -42,7 +42,7 @@ use super::facts::{
 use super::request::{
     DENIED_PREFIX, MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once, topic_configs,
 };
-use super::{hanging, uploads};
+use super::{hanging, incomplete, uploads};
 
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
@@ -199,6 +199,7 @@ pub(super) async fn collect_snapshot(
         balancer: Value::Null,
         hanging: Vec::new(),
         unlisted_hanging: None,
+        incomplete: Vec::new(),
         tiers,
         uploads: Vec::new(),
         unlisted_uploads: None,
@@ -206,6 +207,10 @@ pub(super) async fn collect_snapshot(
     if is_whole {
         let (found, gap) = hanging::find(&connections, &facts).await;
         (facts.hanging, facts.unlisted_hanging) = (found, gap);
+        // Markers cannot be written while a broker is down, which is reported already.
+        if facts.brokers.keys().all(|&id| facts.is_responding(id)) {
+            facts.incomplete = incomplete::find(&connections, limit).await;
+        }
         if !facts.tiers.is_empty()
             || facts
                 .topics

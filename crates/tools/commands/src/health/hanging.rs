@@ -1,6 +1,9 @@
 //! Finds hanging transactions, like `kafka-transactions find-hanging` (KIP-664), but queries all
 //! leaders concurrently and tolerates failures. DescribeProducers is sent only for partitions with
 //! an open transaction, because it returns every producer from the last day.
+//!
+//! Differs: Kafka's tool ignores transactions of the last 15 minutes. Here a transaction of any age
+//! hangs if it stays open while its coordinator is asked, and the coordinator does not list it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +17,19 @@ use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsTopic,
 };
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 use ottla_wire::protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest,
-    ListTransactionsRequest,
+    ListTransactionsRequest, MetadataRequest,
 };
 use tokio::task::JoinSet;
 
 use super::facts::{Broker, DataGap, Fetched, Snapshot};
 use super::request::{MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once};
 
-/// The default `transaction.max.timeout.ms`. Newer transactions may still complete normally.
+/// The default `transaction.max.timeout.ms`. Newer transactions may still complete normally, so it
+/// is no finding if they cannot be checked.
 pub(crate) const MIN_HANGING_AGE_MS: i64 = 15 * 60_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +38,8 @@ struct OpenTxn {
     leader: i32,
     producer_id: i64,
     start_offset: i64,
+    /// The timestamp of its last batch.
+    last_timestamp: i64,
 }
 
 /// Returns the partition of each hanging transaction, and why the list may be incomplete.
@@ -44,38 +52,95 @@ pub(super) async fn find(
             .partitions()
             .map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))),
     );
-    let (mut suspects, gap) = old_transactions(connections, all, facts.now_ms).await;
-    if suspects.is_empty() {
-        return (Vec::new(), gap);
-    }
-    match find_coordinated(connections, facts, &suspects).await {
-        Ok(live) => {
-            suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone())))
+    let (open, gap) = open_transactions(connections, all).await;
+    let has_old = open
+        .iter()
+        .any(|open| facts.now_ms.saturating_sub(open.last_timestamp) > MIN_HANGING_AGE_MS);
+
+    match retain_hanging(connections, facts, open).await {
+        Ok(hanging) => {
+            let partitions = hanging.into_iter().map(|open| open.partition);
+            (partitions.collect(), gap)
         }
-        Err(gap) => return (Vec::new(), Some(gap)),
+        Err(later_gap) if has_old => (Vec::new(), Some(later_gap)),
+        Err(_) => (Vec::new(), gap),
     }
-    // Check again: a normal transaction with old record timestamps may have just completed.
-    let again = by_topic(suspects.iter().map(|open| {
-        (
-            open.leader,
-            (open.partition.topic.as_str(), open.partition.partition),
-        )
-    }));
-    let (still_open, later_gap) = old_transactions(connections, again, facts.now_ms).await;
-    (
-        suspects
-            .intersection(&still_open)
-            .map(|open| open.partition.clone())
-            .collect(),
-        gap.or(later_gap),
-    )
 }
 
-/// Queries each leader for long-running transactions in these partitions.
-async fn old_transactions(
+/// Keeps the transactions that no coordinator tracks.
+async fn retain_hanging(
+    connections: &BTreeMap<i32, Connection>,
+    facts: &Snapshot,
+    mut suspects: BTreeSet<OpenTxn>,
+) -> Fetched<BTreeSet<OpenTxn>> {
+    // The second round corrects a first one during which a coordinator has moved.
+    for _ in 0..2 {
+        if suspects.is_empty() {
+            break;
+        }
+        let live = find_coordinated(connections, facts, &suspects).await?;
+        suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone())));
+        if suspects.is_empty() {
+            break;
+        }
+        check_coordinators_unchanged(connections, facts).await?;
+
+        // A normal transaction may have completed before its coordinator was asked.
+        let by_leader = by_topic(suspects.iter().map(|open| {
+            let name = &open.partition;
+            (open.leader, (name.topic.as_str(), name.partition))
+        }));
+        let (still_open, gap) = open_transactions(connections, by_leader).await;
+        if let Some(gap) = gap {
+            return Err(gap);
+        }
+        suspects.retain(|open| still_open.contains(open));
+    }
+    Ok(suspects)
+}
+
+/// Fails unless every broker knows the coordinators of the snapshot. A broker that has not learned
+/// of its election yet lists no transactions, and returns no error.
+async fn check_coordinators_unchanged(
+    connections: &BTreeMap<i32, Connection>,
+    facts: &Snapshot,
+) -> Fetched<()> {
+    let Some(known) = facts
+        .topics
+        .iter()
+        .find(|topic| topic.name == TRANSACTION_STATE)
+    else {
+        return Ok(());
+    };
+    let epochs = |partitions: &[MetadataResponsePartition]| -> BTreeSet<(i32, i32)> {
+        let epochs = partitions.iter();
+        epochs
+            .map(|partition| (partition.partition_index, partition.leader_epoch))
+            .collect()
+    };
+    let topic = MetadataRequestTopic {
+        name: Some(known.name.clone()),
+        ..Default::default()
+    };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+
+    for connection in connections.values() {
+        for topic in send_once(connection, &request).await?.topics {
+            if epochs(&topic.partitions) != epochs(&known.partitions) {
+                return Err(DataGap::transient("a transaction coordinator is moving"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Queries each leader for the open transactions in these partitions.
+async fn open_transactions(
     connections: &BTreeMap<i32, Connection>,
     by_leader: BTreeMap<i32, Vec<(&str, i32)>>,
-    now_ms: i64,
 ) -> (BTreeSet<OpenTxn>, Option<DataGap>) {
     let (mut found, mut gap) = (BTreeSet::new(), None);
     let mut tasks = JoinSet::new();
@@ -98,7 +163,7 @@ async fn old_transactions(
             }
             requests.push(request);
         }
-        tasks.spawn(query_leader(connection.clone(), leader, requests, now_ms));
+        tasks.spawn(query_leader(connection.clone(), leader, requests));
     }
     for (open, of_leader) in tasks.join_all().await {
         found.extend(open);
@@ -111,7 +176,6 @@ async fn query_leader(
     connection: Connection,
     leader: i32,
     requests: Vec<DescribeProducersRequest>,
-    now_ms: i64,
 ) -> (Vec<OpenTxn>, Option<DataGap>) {
     let (mut found, mut gap) = (Vec::new(), None);
     for mut request in requests {
@@ -131,18 +195,13 @@ async fn query_leader(
                     check_error_code(partition.error_code, "Read on some topics").err()
                 });
                 for producer in partition.active_producers {
-                    let (producer_id, start_offset) =
-                        (producer.producer_id, producer.current_txn_start_offset);
-                    if start_offset >= 0
-                        && now_ms.saturating_sub(producer.last_timestamp) > MIN_HANGING_AGE_MS
-                    {
-                        let partition =
-                            TopicPartition::new(topic.name.clone(), partition.partition_index);
+                    if producer.current_txn_start_offset >= 0 {
                         found.push(OpenTxn {
-                            partition,
+                            partition: TopicPartition::new(&topic.name, partition.partition_index),
                             leader,
-                            producer_id,
-                            start_offset,
+                            producer_id: producer.producer_id,
+                            start_offset: producer.current_txn_start_offset,
+                            last_timestamp: producer.last_timestamp,
                         });
                     }
                 }

@@ -131,6 +131,7 @@ fn healthy_snapshot() -> Snapshot {
         balancer: Default::default(),
         hanging: Vec::new(),
         unlisted_hanging: None,
+        incomplete: Vec::new(),
         tiers: Default::default(),
         uploads: Vec::new(),
         unlisted_uploads: None,

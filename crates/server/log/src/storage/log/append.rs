@@ -12,6 +12,7 @@ use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::compression::Compression;
 
 use super::flush_settings::requires_syncs;
+use super::orphans::{ORPHAN_MARKER_VERSION, check_is_idle};
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::dir_health::space::usable_space;
@@ -356,6 +357,10 @@ impl Log {
             }
 
             let producer_id = producer_batch.producer_id;
+            if transaction.version == ORPHAN_MARKER_VERSION {
+                check_is_idle(writer, producer_id)?;
+            }
+
             let producers = &writer.producers;
             let is_outside_transaction = producer_batch.is_transactional
                 && matches!(origin, AppendOrigin::Client | AppendOrigin::Coordinator)
@@ -382,19 +387,8 @@ impl Log {
                     producers.verifications.get(producer_id),
                 )
             });
-            match update.append(&producer_batch, origin, &self.topic_partition) {
-                Ok(completed) => completed_txns.extend(completed),
-                Err(error @ AppendError::OutOfOrderSequence(_))
-                    if origin == AppendOrigin::Client =>
-                {
-                    // This may be a retry of a batch that the producer state no longer remembers.
-                    return match self.search_duplicate(writer, &producer_batch)? {
-                        Some(known) => Ok(info.with_duplicate_metadata(known)),
-                        None => Err(error),
-                    };
-                }
-                Err(error) => return Err(error),
-            }
+            let completed = update.append(&producer_batch, origin, &self.topic_partition)?;
+            completed_txns.extend(completed);
         }
 
         // A full disk is measured for every rejected batch, and has little preallocated space left.

@@ -4,6 +4,8 @@
 //! since the stored broker epoch, so its replicas are electable (KIP-966). Loading may repair files
 //! and invalidates (1), whereas only using the logs invalidates (2). The file is therefore renamed
 //! during loading, and a startup that never joins the cluster leaves it unchanged.
+//!
+//! Differs: the file may have the field `replicatedMs`, which Kafka ignores.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -17,8 +19,16 @@ use crate::storage::fs;
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const LOADING_MARKER_FILE: &str = ".kafka_cleanshutdown.loading";
 
-/// Returns whether the last shutdown was clean, and its broker epoch or -1.
-pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
+/// What a log directory says about the last shutdown.
+pub(super) struct LastShutdown {
+    pub(super) is_clean: bool,
+    /// -1 if unknown.
+    pub(super) broker_epoch: i64,
+    /// See [`LogDirs::replicated_ms`].
+    pub(super) replicated_ms: i64,
+}
+
+pub(super) fn read(dir: &Path) -> Result<LastShutdown, StorageError> {
     let read = |name: &str| fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(name)));
     let (is_clean, content) = match read(CLEAN_SHUTDOWN_FILE)? {
         Some(content) => (true, Some(content)),
@@ -27,15 +37,20 @@ pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
     // Older releases leave an empty file, which means a clean stop with an unknown epoch.
     let json: Option<serde_json::Value> =
         content.and_then(|content| serde_json::from_slice(&content).ok());
-    Ok((
+    let field = |name: &str| json.as_ref()?.get(name)?.as_i64();
+    Ok(LastShutdown {
         is_clean,
-        json.and_then(|json| json.get("brokerEpoch")?.as_i64())
-            .unwrap_or(-1),
-    ))
+        broker_epoch: field("brokerEpoch").unwrap_or(-1),
+        replicated_ms: field("replicatedMs").unwrap_or(0),
+    })
 }
 
-pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
-    let content = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
+pub(super) fn write(dir: &Path, broker_epoch: i64, replicated_ms: i64) -> Result<(), StorageError> {
+    let mut json = serde_json::json!({"version": 0, "brokerEpoch": broker_epoch});
+    if replicated_ms > 0 {
+        json["replicatedMs"] = replicated_ms.into();
+    }
+    let content = json.to_string();
     fs::write_atomically(&dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
 }
 
@@ -62,6 +77,19 @@ pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
 }
 
 impl LogDirs {
+    /// Returns a time until which all compacted replicas had kept up with their leaders before the
+    /// last clean shutdown, or 0.
+    #[doc(hidden)]
+    pub fn replicated_ms(&self) -> i64 {
+        self.replicated_ms.load(Ordering::Acquire)
+    }
+
+    /// Sets the time for the next clean shutdown.
+    #[doc(hidden)]
+    pub fn set_replicated_ms(&self, at_ms: i64) {
+        self.replicated_ms.store(at_ms, Ordering::Release);
+    }
+
     /// Restores the clean-shutdown files, unless loading made repairs that may be unsynced.
     pub(super) fn end_loading(&self) {
         if self.options.progress.now().segments_recovered > 0 {

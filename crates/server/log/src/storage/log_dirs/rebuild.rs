@@ -1,15 +1,15 @@
-//! Rebuilds a corrupt log that cannot be repaired in place. Like a directory move, the old log
-//! stays in use until the new copy has caught up.
+//! Rebuilds a log that is corrupt and cannot be repaired in place, or that is outdated. Like a
+//! directory move, the old log stays in use until the new copy has caught up.
 //!
 //! | The log | The copy gets |
 //! |---|---|
 //! | was never compacted | the log's own sound batches, and the damaged offsets from any other replica, without a gap |
 //! | is compacted | everything before the active segment from one in-sync replica |
+//! | has missed what the leader's compaction removed | everything from the leader |
 //!
 //! Replicas compact independently, so mixing two could keep a value without its tombstone, or an
 //! aborted record without its marker. The rebuild therefore switches to local batches early only if
-//! the source is corrupt too, and only between transactions. The risk is the same as for a replica
-//! that was offline for longer than `delete.retention.ms`.
+//! the source is corrupt too, and only between transactions. That can bring back a deleted key.
 //!
 //! Invariant: startup deletes an unfinished copy. A finished copy is renamed to a future log before
 //! the old log is removed, so after a crash startup promotes it if the old log is gone.
@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_wire::protocol::batch::BatchHeader;
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, unique_dir_name};
 use crate::storage::damage::{self, TaintedState};
@@ -43,6 +43,8 @@ pub struct LogRebuild<'a> {
     truncations: u64,
     /// The offset range to backfill before the start of the local log.
     backfill: Option<Range<i64>>,
+    /// The offsets to copy from the leader, if none of the local batches is kept.
+    recopy: Option<Range<i64>>,
     /// For a compacted or backfilled log, the offset at which copying switches to local batches.
     own_from: Cell<Option<i64>>,
     /// Allows a compacted log to fall back to local batches if its source is corrupt.
@@ -61,15 +63,8 @@ impl LogDirs {
         log: &Arc<Log>,
         sources: &'a [&'a dyn Source],
     ) -> Result<LogRebuild<'a>, RepairError> {
-        let topic_partition = log.topic_partition();
-        let current = self
-            .hosted()
-            .get(topic_partition)
-            .filter(|hosted| Arc::ptr_eq(&hosted.log, log))
-            .cloned();
-        let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
-        let (truncations, damage, start) =
-            (log.truncations(), log.damage(), log.log_start_offset());
+        let damage = log.damage();
+        let start = log.log_start_offset();
         let is_compacted = log.config().cleanup_policy.compact
             || log
                 .cleaning()
@@ -99,6 +94,43 @@ impl LogDirs {
         for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
             intact_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
         }
+
+        let rebuild = self.open_copy(log, sources, start)?;
+        rebuild.own_from.set(own_from);
+        Ok(rebuild)
+    }
+
+    /// Begins replacing `log` with the leader's records, from `offsets.start` until at least
+    /// `offsets.end`. The leader is the only one of `sources`.
+    #[doc(hidden)]
+    pub fn begin_recopy<'a>(
+        &'a self,
+        log: &Arc<Log>,
+        sources: &'a [&'a dyn Source],
+        offsets: Range<i64>,
+    ) -> Result<LogRebuild<'a>, RepairError> {
+        let start = offsets.start.max(log.log_start_offset());
+        let mut rebuild = self.open_copy(log, sources, start)?;
+        rebuild.recopy = Some(start..offsets.end.max(log.log_end_offset()));
+        Ok(rebuild)
+    }
+
+    /// Creates an empty log that starts at `start`, on the disk of `log`.
+    fn open_copy<'a>(
+        &'a self,
+        log: &Arc<Log>,
+        sources: &'a [&'a dyn Source],
+        start: i64,
+    ) -> Result<LogRebuild<'a>, RepairError> {
+        let topic_partition = log.topic_partition();
+        let current = self
+            .hosted()
+            .get(topic_partition)
+            .filter(|hosted| Arc::ptr_eq(&hosted.log, log))
+            .cloned();
+        let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
+        let truncations = log.truncations();
+
         let dir = &self.dirs[current.dir].path;
         // Require 25% headroom, so that the copy does not fill the disk.
         let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
@@ -132,8 +164,9 @@ impl LogDirs {
             current,
             copy,
             truncations,
-            own_from: Cell::new(own_from),
+            own_from: Cell::new(None),
             backfill: None,
+            recopy: None,
             mixes: false,
         })
     }
@@ -163,6 +196,10 @@ impl LogDirs {
 impl LogRebuild<'_> {
     /// Copies the next batches. Returns false if there were none.
     pub fn step(&self) -> Result<bool, RepairError> {
+        if let Some(offsets) = &self.recopy {
+            return self.copy_from_leader(offsets.end);
+        }
+
         let (current, copy) = (&self.current.log, &self.copy.log);
         if let Some(backfill) = &self.backfill {
             if current.local_log_start_offset() != backfill.end
@@ -199,6 +236,33 @@ impl LogRebuild<'_> {
             };
         }
         self.copy_local_batches(offset)
+    }
+
+    /// Appends the leader's next batches. Returns false once the copy has reached `end`.
+    fn copy_from_leader(&self, end: i64) -> Result<bool, RepairError> {
+        let copy = &self.copy.log;
+        let offset = copy.log_end_offset();
+        if offset >= end {
+            return Ok(false);
+        }
+        let Some(leader) = self.sources.first() else {
+            return Err(missing_offset_error(offset));
+        };
+
+        let batches = leader
+            .read(offset)
+            .map_err(|refusal| RepairError::NoSource(format!("{leader} {refusal}")))?;
+        // One at a time, because the offsets of a compacted log may not fit into one segment.
+        for batch in Batches::new(&batches).map_while(Result::ok) {
+            copy.append_as_follower(batch.bytes())
+                .map_err(repair_error)?;
+        }
+        copy.write_back(i64::MAX)?;
+
+        if copy.log_end_offset() <= offset {
+            return Err(missing_offset_error(offset));
+        }
+        Ok(true)
     }
 
     /// Switches to copying the log's own batches. Returns false if corruption is still ahead.
@@ -312,16 +376,17 @@ impl LogRebuild<'_> {
         let is_current = dirs
             .log(topic_partition)
             .is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
-        if !is_current
-            || current.truncations() != self.truncations
-            || self.copy.log.log_end_offset() != current.log_end_offset()
-        {
+        let is_complete = match self.recopy {
+            Some(_) => self.copy.log.log_end_offset() >= current.log_end_offset(),
+            None => self.copy.log.log_end_offset() == current.log_end_offset(),
+        };
+        if !is_current || !is_complete || current.truncations() != self.truncations {
             return Err(repair_error("the log changed during the rebuild"));
         }
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
-        let is_repair = self.backfill.is_none() || !damage.is_empty();
+        let is_repair = (self.backfill.is_none() && self.recopy.is_none()) || !damage.is_empty();
         let aside = is_repair
             .then(|| damage::create_quarantine_dir(&current.dir(), topic_partition))
             .transpose()?;
@@ -344,13 +409,14 @@ impl LogRebuild<'_> {
             }
             Ok(future)
         };
-        let knows_producers = damage
+        let is_tainted = damage
             .iter()
-            .all(|damage| damage.taints == TaintedState::Nothing);
-        let start = match &self.backfill {
+            .any(|damage| damage.taints != TaintedState::Nothing);
+        let knows_producers = self.recopy.is_none() && !is_tainted;
+        let start = match self.backfill.as_ref().or(self.recopy.as_ref()) {
             // A tiered log's start offset may have advanced into the backfilled range.
-            Some(backfill) if current.is_tiered() => backfill.start.max(current.log_start_offset()),
-            Some(backfill) => backfill.start,
+            Some(copied) if current.is_tiered() => copied.start.max(current.log_start_offset()),
+            Some(copied) => copied.start,
             None => current.earliest_start(),
         };
         let installed = dirs.promote_copy(
@@ -366,7 +432,7 @@ impl LogRebuild<'_> {
             dir.health.fail(&error.to_fatal());
         }
         let log = installed?;
-        if self.own_from.get().is_some() {
+        if self.own_from.get().is_some() || self.recopy.is_some() {
             log.cleaning().set_cleaned_to(
                 current
                     .cleaning()

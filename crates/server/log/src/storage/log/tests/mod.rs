@@ -821,19 +821,12 @@ fn crash_recovery_needs_no_free_space() {
 }
 
 #[test]
-fn the_last_five_batches_are_deduplicated_after_a_clean_stop() {
+fn a_batch_with_the_sequence_of_an_old_one_is_not_a_duplicate() {
     let fixture = Fixture::new(small_segments());
     let log = fixture.open();
-    let batches: Vec<_> = (0..5)
-        .map(|number| idempotent_batch(7, 2 * number, false, &["a", "b"]))
-        .collect();
-    let append = |batch: &Vec<u8>| {
-        for _ in 0..50 {
-            produce(&log, &plain_batch(START_MS, &["of", "others"]));
-        }
-        produce(&log, batch).first_offset
-    };
-    let offsets: Vec<i64> = batches.iter().map(append).collect();
+    for sequence in 0..20 {
+        produce(&log, &idempotent_batch(7, sequence, false, &["old"]));
+    }
     log.flush().expect("flushed");
     log.close().expect("closed");
     let log = Log::open(LogOptions {
@@ -841,24 +834,18 @@ fn the_last_five_batches_are_deduplicated_after_a_clean_stop() {
         ..fixture.options()
     })
     .expect("opened");
-    let end = log.log_end_offset();
-    assert_eq!(
-        batches
-            .iter()
-            .map(|batch| produce(&log, batch).first_offset)
-            .collect::<Vec<_>>(),
-        offsets
-    );
-    let other_bounds = log.append_as_leader(
-        &idempotent_batch(7, 1, false, &["a", "b"]),
-        0,
-        AppendOrigin::Client,
-    );
-    assert!(
-        matches!(other_bounds, Err(AppendError::OutOfOrderSequence(_))),
-        "{other_bounds:?}"
-    );
-    assert_eq!(log.log_end_offset(), end);
+
+    for sequence in 0..19 {
+        let batch = idempotent_batch(7, sequence, false, &["new"]);
+        let appended = log.append_as_leader(&batch, 0, AppendOrigin::Client);
+        assert!(
+            matches!(appended, Err(AppendError::OutOfOrderSequence(_))),
+            "{sequence}: {appended:?}"
+        );
+    }
+
+    assert!(produce(&log, &idempotent_batch(7, 19, false, &["old"])).duplicate);
+    assert!(!produce(&log, &idempotent_batch(7, 20, false, &["new"])).duplicate);
 }
 
 fn files(fixture: &Fixture) -> Vec<(PathBuf, Vec<u8>)> {

@@ -10,6 +10,7 @@ use ottla_wire::protocol::compression::Compression;
 use super::{Fixture, START_MS, bytes_of};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::AppendError;
+use crate::storage::log::orphans::ORPHAN_MARKER_VERSION;
 use crate::storage::log::{
     AppendOrigin, AppendTransaction, FetchIsolation, LeaderAppend, Log, LogOptions,
     VerificationGuard,
@@ -379,4 +380,56 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
             }
         },
     );
+}
+
+#[test]
+fn the_last_five_batches_of_an_ended_transaction_are_known_after_a_crash() {
+    let fixture = Fixture::new(LogConfig::default());
+    let log = fixture.open();
+    let batches: Vec<_> = (0..5).map(|n| txn_batch(1, 0, n, "value")).collect();
+    for batch in &batches {
+        log.append_as_leader(batch, 0, AppendOrigin::Client)
+            .expect("appended");
+    }
+    let mut later_marker = BatchBuilder::new(Compression::None)
+        .producer(1, 0, -1)
+        .transactional(true)
+        .control(true);
+    later_marker
+        .append_control(START_MS + 1, &ControlRecord::end_transaction(true, 0))
+        .expect("appended");
+    append_end_marker(&log, &later_marker.finish_vec().expect("finished"), 0).expect("appended");
+    drop(log);
+
+    let log = fixture.open();
+    for (offset, batch) in (0..).zip(&batches) {
+        assert_eq!(produce(&log, batch, None).expect("a duplicate"), offset);
+    }
+}
+
+#[test]
+fn an_orphan_is_aborted_only_if_its_producer_has_been_idle() {
+    let fixture = Fixture::new(LogConfig::default());
+    let log = fixture.open();
+    let write = |epoch, sequence| {
+        log.append_as_leader(&txn_batch(1, epoch, sequence, "a"), 0, AppendOrigin::Client)
+            .expect("appended");
+    };
+    let abort = || append_end_marker(&log, &marker(1, 1, 0, false), ORPHAN_MARKER_VERSION);
+
+    write(0, 0);
+    assert_eq!(log.watch_open_transactions(), []);
+    assert_eq!(log.watch_open_transactions(), log.active_producers());
+    write(0, 1);
+    assert!(matches!(abort(), Err(AppendError::InvalidTxnState(_))));
+
+    assert_eq!(log.watch_earlier_transaction(1, 0), None);
+    assert!(log.watch_earlier_transaction(1, 1).is_some());
+    abort().expect("aborted");
+    assert_eq!(log.last_stable_offset(), 3);
+
+    // A second marker for the same orphan must not end the next transaction.
+    write(1, 0);
+    log.watch_open_transactions();
+    assert!(matches!(abort(), Err(AppendError::InvalidProducerEpoch(_))));
 }

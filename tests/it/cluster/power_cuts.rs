@@ -1,0 +1,88 @@
+//! Tests of a power cut of all nodes, after which each disk has a different part of the logs.
+
+use test_support::cluster::Cluster;
+use test_support::files::SyncedLogs;
+use test_support::records::write_transaction;
+
+use super::moves::run_ok;
+use super::placement::{await_output, create, run_tool};
+use super::*;
+
+fn synced_logs(cluster: &Cluster, node: i32, topic: &str) -> SyncedLogs {
+    SyncedLogs::of(&cluster.dir.path().join(format!("data-{node}")), topic)
+}
+
+fn kill_all(cluster: &mut Cluster) {
+    let brokers = [1, 2, 3].map(|node| cluster.take(node));
+    for broker in &brokers {
+        broker.signal(rustix::process::Signal::STOP);
+    }
+    brokers.into_iter().for_each(Broker::kill);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_most_complete_log_leads_and_health_reports_the_election() {
+    // With this minimum all replicas stay eligible, so the election follows the last node's start.
+    let mut cluster = Cluster::start_with("min.insync.replicas=3");
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+        .await
+        .expect("connects");
+    // Whichever node is the last known leader, it lacks a record of two of the topics.
+    let mut unsynced = Vec::new();
+    for complete in 1..=3 {
+        let topic = format!("complete-on-{complete}");
+        create(&cluster, &topic, "1:2:3");
+        send(&producer, &topic, 0, "first").await;
+        let others = (1..=3).filter(|node| *node != complete);
+        unsynced.extend(others.map(|node| synced_logs(&cluster, node, &topic)));
+        send(&producer, &topic, 0, "second").await;
+    }
+
+    kill_all(&mut cluster);
+    unsynced.iter().for_each(SyncedLogs::lose_later_writes);
+    cluster.start_nodes(&[1, 2, 3]);
+
+    for complete in 1..=3 {
+        let topic = format!("complete-on-{complete}");
+        cluster.whole(&topic).await;
+        send(&producer, &topic, 0, "third").await;
+        let records = run_ok(&cluster, &format!("ottla consume {topic}"));
+        assert_eq!(records, "first\nsecond\nthird\n", "{topic}");
+    }
+    let (is_success, report, _) = run_tool(&cluster, "ottla health --wait --output json");
+    assert!(is_success && report.contains("uncleanElection"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn transactions_work_again_although_the_coordinator_is_behind() {
+    let mut cluster = Cluster::start();
+    let servers = cluster.bootstrap();
+    let topics = ["1:2:3", "2:3:1", "3:1:2"].map(|replicas| {
+        let topic = format!("led-by-{}", &replicas[..1]);
+        create(&cluster, &topic, replicas);
+        topic
+    });
+    write_transaction(&servers, "id", &topics[0], "first", Some(false)).await;
+    let unsynced = [1, 2, 3].map(|node| synced_logs(&cluster, node, "__transaction_state"));
+    for topic in &topics {
+        write_transaction(&servers, "id", topic, "before", Some(true)).await;
+        write_transaction(&servers, &format!("new-{topic}"), topic, "forgotten", None).await;
+    }
+
+    kill_all(&mut cluster);
+    unsynced.iter().for_each(SyncedLogs::lose_later_writes);
+    for node in &cluster.nodes {
+        node.add_properties("transaction.abort.timed.out.transaction.cleanup.interval.ms=200");
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+
+    for topic in &topics {
+        write_transaction(&servers, "id", topic, "after", Some(true)).await;
+        let consume = format!("ottla consume {topic} --isolation-level read_committed");
+        await_output(&cluster, &consume, |said| said == "before\nafter\n");
+    }
+    let (is_success, report, _) = run_tool(&cluster, "ottla health --wait");
+    assert!(is_success, "{report}");
+}
