@@ -1,7 +1,7 @@
 //! Chooses a leader by comparing logs, when no replica is known to have all committed records: the
 //! ISR and the ELR are empty, or the replica that would lead has lost its disk.
 //!
-//! Differs: Kafka elects the last known leader even if it has lost records, and the others truncate.
+//! Differs: Kafka elects the last known leader even if it lacks records, and the others truncate.
 //!
 //! Brokers repeat the directory assignment of a leaderless partition every second, with the end of
 //! its log in a tagged field that Apache Kafka ignores. These reports are kept only in memory.

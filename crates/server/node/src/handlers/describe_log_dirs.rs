@@ -29,7 +29,6 @@ use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResp
 
 use crate::backup::before_deletion;
 use crate::backup::rounds::BackupLoop;
-use crate::node::repairs::recopy;
 use crate::{can_stop, service_states, tier_report};
 
 /// With this tagged field, a broker asks for a test write in each directory. The size of those
@@ -125,7 +124,7 @@ pub(crate) async fn handle(
                 .elections
                 .unclean_notice(broker.clock.now_ms()),
         );
-        found.extend(recopy::notice(broker));
+        found.extend(failed_copy_notice(broker));
         notices::add_to(&mut response.unknown_tagged_fields, &found);
     }
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
@@ -234,4 +233,25 @@ fn volume_capacity(path: &Path) -> Option<(i64, i64)> {
     let (total, usable) = fs::space(path).ok()?;
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     Some((signed(total), signed(usable)))
+}
+
+/// Tells `ottla health` why a follower cannot rejoin, if there is such a follower.
+fn failed_copy_notice(broker: &Broker) -> Option<notices::Notice> {
+    let image = broker.image();
+    broker.replicas.partitions().iter().find_map(|partition| {
+        let reason = partition.failed_copy()?;
+        let name = partition.topic_partition();
+        let registration = image.topics.partition(&name.topic, name.partition)?;
+        if registration.isr.contains(&broker.node_id()) {
+            return None;
+        }
+
+        let message = format!(
+            "broker {} must copy {name} again after a long absence, but cannot: {reason}",
+            broker.node_id()
+        );
+        let advice = "it keeps trying. If space is short and the leader is healthy, stop the \
+                      broker, delete that partition's directory, and start it";
+        Some([notices::COPY_FAILED.to_owned(), message, advice.to_owned()])
+    })
 }

@@ -15,7 +15,7 @@ mod memory_file;
 mod missing_disk;
 mod parts;
 mod pauses;
-pub(crate) mod repairs;
+mod repairs;
 pub(crate) mod replica_moves;
 mod replication;
 mod scrubs;

@@ -6,7 +6,7 @@
 pub(super) mod backfill;
 pub(super) mod holes;
 mod peer;
-pub(crate) mod recopy;
+pub(super) mod recopy;
 mod remote_source;
 
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! `ottla health` shows on one screen a cluster's problems and their fixes, or whether a node can
 //! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging`, `incomplete` and `uploads` collect a snapshot (`facts`). `checks`, `bucket`,
-//! `balance`, `redundancy` and `can_stop` turn it into a [`report`] without any I/O, and `screen`
-//! prints it. `before_stop` is the same check for a node's `/can-stop`.
+//! `gather`, `hanging`, `incomplete` and `uploads` collect a snapshot (`facts`). `checks`,
+//! `bucket`, `balance`, `redundancy` and `can_stop` turn it into a [`report`] without any I/O, and
+//! `screen` prints it. `before_stop` is the same check for a node's `/can-stop`.
 //!
 //! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
 

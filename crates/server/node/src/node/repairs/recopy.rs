@@ -10,7 +10,6 @@ use ottla_data_plane::context::Broker;
 use ottla_log::internal::{RepairError, Source, is_any_stalled, run_unless_stalled};
 use ottla_replication::partition::Partition;
 use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
-use ottla_wire::internal::notices::{COPY_FAILED, Notice};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -103,25 +102,4 @@ fn copy(broker: &Broker, partition: &Arc<Partition>) -> Result<bool, RepairError
         broker.replicas.register_group_commit(partition);
     }
     Ok(is_replaced)
-}
-
-/// Tells `ottla health` why a follower cannot rejoin, if there is such a follower.
-pub(crate) fn notice(broker: &Broker) -> Option<Notice> {
-    let image = broker.image();
-    broker.replicas.partitions().iter().find_map(|partition| {
-        let reason = partition.failed_copy()?;
-        let name = partition.topic_partition();
-        let registration = image.topics.partition(&name.topic, name.partition)?;
-        if registration.isr.contains(&broker.node_id()) {
-            return None;
-        }
-
-        let message = format!(
-            "broker {} must copy {name} again after a long absence, but cannot: {reason}",
-            broker.node_id()
-        );
-        let advice = "it keeps trying. If space is short and the leader is healthy, stop the \
-                      broker, delete that partition's directory, and start it";
-        Some([COPY_FAILED.to_owned(), message, advice.to_owned()])
-    })
 }
