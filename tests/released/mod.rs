@@ -1,8 +1,8 @@
 //! Backward compatibility tests for data and programs from earlier releases.
 //!
 //! `tests/released/` has a folder per release. Its `program.rs` uses that release's public API, and
-//! generated the sibling data directories on that release's nodes. To add a release, copy the
-//! newest program and its `make` script, and extend them to cover new features.
+//! generated the sibling data directories on that release's nodes. `README.md` has the version of
+//! each folder, and the steps to add a release.
 //!
 //! The directory of 3fbdede was written without a script: `ottla serve --data DIRECTORY --override
 //! offsets.topic.num.partitions=4 --override transaction.state.log.num.partitions=2`, then SIGTERM.
@@ -18,6 +18,7 @@
 
 mod copy_files;
 mod release_14e39628;
+mod release_69f1d82b;
 mod release_c0067251;
 mod services;
 

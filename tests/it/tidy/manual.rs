@@ -166,7 +166,7 @@ fn each_part_stays_within_its_budget() {
 fn only_the_changelog_names_earlier_releases() {
     let current = env!("CARGO_PKG_VERSION");
     let release = Regex::new(
-        r"(?:^|[^\w.-])(0\.\d\.0)(?:$|[^\w.]|\.(?:$|\s))|\b(3fbdede|b98e06e|a6ca858b|14e39628|c0067251)",
+        r"(?:^|[^\w.-])(0\.\d\.0)(?:$|[^\w.]|\.(?:$|\s))|\b(3fbdede|b98e06e|a6ca858b|14e39628|c0067251|69f1d82b)",
     )
     .expect("valid");
 
