@@ -9,6 +9,7 @@ use ottla::security::security_protocol::SecurityProtocol;
 use ottla::security::settings::Settings;
 use ottla::security::tls::{ClientTls, ServerTls, handshake_in_memory};
 use serde_json::Value;
+use test_support::broker::{Broker, command};
 use test_support::call::call;
 
 use super::check::contents;
@@ -111,6 +112,32 @@ async fn a_second_run_renews_and_adds_and_old_copies_still_work() {
             user
         );
     }
+}
+
+#[tokio::test]
+async fn a_secured_node_that_keeps_failing_to_start_does_not_grow_its_ledger() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = taken.local_addr().expect("an address");
+    let options = "--data data --secure c --listen";
+    let ledger_after_failed_start = async || {
+        let mut serve = call(&format!("ottla serve {options} {address}")).within(dir.path());
+        assert_eq!(serve.output().await.status.code(), Some(1));
+        fs::read_to_string(dir.path().join("c/authority.json")).expect("readable")
+    };
+
+    let first = ledger_after_failed_start().await;
+    assert_eq!(ledger_after_failed_start().await, first);
+
+    // The kept certificates work.
+    let mut serve = command(&Vec::from_iter(options.split(' ')));
+    let node = Broker::start_command(serve.arg("127.0.0.1:0").current_dir(dir.path()));
+    let list = format!(
+        "ottla topics list -b {} --command-config c/users/admin/client.properties",
+        node.address
+    );
+    let listed = call(&list).within(dir.path()).output().await;
+    assert!(listed.status.success(), "{listed:?}");
 }
 
 #[tokio::test]

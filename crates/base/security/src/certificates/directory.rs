@@ -17,7 +17,7 @@ use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::text;
 use ring::digest::{SHA256, digest};
 
-use super::authority::{CertificatesError, Validity};
+use super::authority::{CertificatesError, Issued, Validity, first_certificate};
 use super::files;
 use super::state::{
     ADMIN, CA_VALIDITY_DAYS, State, needs_no_escaping, random_hex, validate_host_name,
@@ -53,6 +53,14 @@ impl Default for Request<'_> {
     }
 }
 
+/// Which certificates an update replaces.
+#[derive(Clone, Copy)]
+enum Renewal {
+    All,
+    /// Keeps those that are less than a day old and otherwise equal to their replacement.
+    Daily,
+}
+
 /// A certificate directory that was just created or renewed.
 #[derive(Debug)]
 pub struct Directory {
@@ -71,6 +79,16 @@ impl Directory {
         Directory::revoke_and_update(path, &[], request)
     }
 
+    /// Like [`Directory::update`], but renews a certificate at most once a day. The ledger keeps
+    /// each one for years, and systemd may restart a failing node every few seconds.
+    #[doc(hidden)]
+    pub fn update_daily(
+        path: &Path,
+        request: &Request<'_>,
+    ) -> Result<Directory, CertificatesError> {
+        Directory::change(path, &[], request, Renewal::Daily)
+    }
+
     /// Like [`Directory::update`], but first revokes all certificates of the users in `revoked`,
     /// and removes those users. `admin` and the users of `request` get a new password and
     /// certificate.
@@ -79,6 +97,15 @@ impl Directory {
         path: &Path,
         revoked: &[&str],
         request: &Request<'_>,
+    ) -> Result<Directory, CertificatesError> {
+        Directory::change(path, revoked, request, Renewal::All)
+    }
+
+    fn change(
+        path: &Path,
+        revoked: &[&str],
+        request: &Request<'_>,
+        renewal: Renewal,
     ) -> Result<Directory, CertificatesError> {
         let hosts = request
             .hosts
@@ -129,7 +156,7 @@ impl Directory {
         users
             .into_iter()
             .try_for_each(|user| directory.state.add_user(user))?;
-        directory.write(request)?;
+        directory.write(request, renewal)?;
         for user in revoked.iter().filter(|user| {
             needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)
         }) {
@@ -320,15 +347,44 @@ impl Directory {
         )
     }
 
-    fn write(&mut self, request: &Request<'_>) -> Result<(), CertificatesError> {
-        let validity = request.validity;
+    /// Returns the key and certificate in `file`, if they can serve in the place of `renewed`.
+    fn read_if_recent(&self, file: &Path, renewed: &Issued) -> Option<Issued> {
+        const DAY_SECONDS: i64 = 24 * 3600;
+
+        let text = fs::read_to_string(file).ok()?;
+        let (key, certificate) = text.split_at(text.find("-----BEGIN CERTIFICATE-----")?);
+        let old = first_certificate(certificate.as_bytes())?;
+        let new = first_certificate(renewed.certificate.as_bytes())?;
+        let authority = first_certificate(self.state.authority.certificate().as_bytes())?;
+
+        let is_recent = (0..DAY_SECONDS).contains(&(new.not_after - old.not_after));
+        let has_same_names = old.subject == new.subject
+            && old.extensions.alternative_names == new.extensions.alternative_names;
+        let is_trusted = old.is_signed_by(&authority) == Some(true)
+            && !self.state.ledger.revoked_serials().contains(&old.serial);
+
+        (is_recent && has_same_names && is_trusted && !key.is_empty()).then(|| Issued {
+            certificate: certificate.to_owned(),
+            key: Secret::new(key.to_owned()),
+        })
+    }
+
+    fn write(&mut self, request: &Request<'_>, renewal: Renewal) -> Result<(), CertificatesError> {
         let authority = &self.state.authority;
-        let of_node = authority.issue(&format!("CN={NODE_USER}"), &self.hosts(), validity)?;
-        let of_users = self
-            .state
-            .passwords
-            .keys()
-            .map(|user| authority.issue(&format!("CN={user}"), &[], validity));
+        let issue = |holder: &str, hosts: &[&str], file: PathBuf| {
+            let renewed = authority.issue(&format!("CN={holder}"), hosts, request.validity)?;
+            let kept = match renewal {
+                Renewal::All => None,
+                Renewal::Daily => self.read_if_recent(&file, &renewed),
+            };
+            Ok::<_, CertificatesError>(kept.unwrap_or(renewed))
+        };
+
+        let node_file = self.server_folder().join("server.pem");
+        let of_node = issue(NODE_USER, &self.hosts(), node_file)?;
+        let users = self.state.passwords.keys();
+        let of_users =
+            users.map(|user| issue(user, &[], self.user_folder(user).join("client.pem")));
         let of_users = of_users.collect::<Result<Vec<_>, _>>()?;
         let list = authority.revocation_list(
             self.state.ledger.revoked_serials(),
@@ -482,6 +538,49 @@ pub fn hash(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_daily_update_keeps_only_a_recent_certificate_that_is_still_right() {
+        const HOUR_MS: i64 = 3_600_000;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("c");
+        let file = path.join("server/server.pem");
+        let now = Request::default().validity;
+        let is_renewed = |hours: i64, hosts: &[&str]| {
+            let request = Request {
+                hosts: hosts.to_vec(),
+                validity: Validity {
+                    from_ms: now.from_ms + hours * HOUR_MS,
+                    to_ms: now.to_ms + hours * HOUR_MS,
+                },
+                ..Request::default()
+            };
+            let before = fs::read(&file).ok();
+            Directory::update_daily(&path, &request).unwrap();
+            fs::read(&file).ok() != before
+        };
+
+        assert!(is_renewed(0, &[]));
+        assert!(!is_renewed(23, &[]));
+        assert!(is_renewed(24, &[]));
+        assert!(is_renewed(0, &[]), "the clock was set back");
+        assert!(is_renewed(0, &["kafka-1"]), "a host was added");
+        assert!(!is_renewed(1, &["kafka-1"]));
+
+        let request = Request {
+            hosts: vec!["kafka-1"],
+            validity: now,
+            ..Request::default()
+        };
+        let other = Directory::update(&folder.path().join("other"), &request).unwrap();
+        fs::copy(other.server_folder().join("server.pem"), &file).unwrap();
+        assert!(is_renewed(1, &[]), "another CA has signed it");
+
+        let revoked = fs::read(&file).unwrap();
+        Directory::revoke_and_update(&path, &[NODE_USER], &request).unwrap();
+        fs::write(&file, revoked).unwrap();
+        assert!(is_renewed(2, &[]), "it was revoked");
+    }
 
     #[test]
     fn client_files_list_the_services_of_all_nodes() {

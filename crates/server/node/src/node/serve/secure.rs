@@ -194,7 +194,7 @@ fn ensure_certificates(
     } else {
         ""
     };
-    let directory = Directory::update(
+    let directory = Directory::update_daily(
         path,
         &Request {
             aliases,
