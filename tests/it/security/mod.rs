@@ -2,6 +2,7 @@
 
 mod aws_mock;
 mod commands;
+mod file_modes;
 mod java_options;
 mod kerberos;
 mod listeners;

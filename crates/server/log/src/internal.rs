@@ -44,6 +44,11 @@ pub mod damage {
     };
 }
 
+/// The modes of a secured node's files.
+pub mod privacy {
+    pub use crate::storage::privacy::{protect_existing_files, protect_new_files};
+}
+
 /// Stray logs, damaged data and truncated records that a broker keeps.
 pub mod quarantine {
     pub use crate::storage::log_dirs::quarantined::QuarantineEntry;

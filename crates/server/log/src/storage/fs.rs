@@ -358,9 +358,21 @@ pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError
 
 /// Makes a file read-only for everyone but the superuser.
 pub fn make_read_only(path: &Path) -> Result<(), StorageError> {
+    set_mode(path, 0o400)
+}
+
+/// Returns the permission bits of a file or directory.
+pub(super) fn mode(path: &Path) -> Result<u32, StorageError> {
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o400))
+    let metadata = fs::metadata(path).map_err(to_storage_error(path))?;
+    Ok(metadata.mode() & 0o7777)
+}
+
+pub(super) fn set_mode(path: &Path, mode: u32) -> Result<(), StorageError> {
+    faults::check(path)?;
+    let _call = Call::begin_fast(path)?;
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode))
         .map_err(to_storage_error(path))
 }
 

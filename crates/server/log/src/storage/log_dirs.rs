@@ -61,8 +61,8 @@ pub use moves::{FutureReplica, MoveError};
 /// The directory of the metadata log, which is not managed here.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 const REMOTE_LOG_INDEX_CACHE: &str = "remote-log-index-cache";
-const DELETE_DIR_SUFFIX: &str = "-delete";
-const FUTURE_DIR_SUFFIX: &str = "-future";
+pub(super) const DELETE_DIR_SUFFIX: &str = "-delete";
+pub(super) const FUTURE_DIR_SUFFIX: &str = "-future";
 /// Directory ids below this value are reserved (KIP-858).
 const RESERVED_DIRECTORY_IDS: u128 = 100;
 /// If more files than this need a sync, the whole file system is synced instead.

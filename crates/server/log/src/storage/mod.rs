@@ -40,6 +40,7 @@ mod model;
 mod open_files;
 mod padding;
 pub mod partition_metadata;
+pub(crate) mod privacy;
 mod producer_state;
 pub(crate) mod quarantine;
 mod scan;

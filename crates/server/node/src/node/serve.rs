@@ -10,6 +10,7 @@ mod command_line;
 mod environment;
 mod nodes;
 mod own_registry;
+mod private_data;
 mod remote;
 mod secure;
 mod services;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_log::internal::Workers;
+use ottla_log::internal::{Workers, privacy};
 use ottla_security::certificates::ADMIN;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::loggers::{self, LogFormat};
@@ -117,6 +118,11 @@ fn run(
     open_validator: ValidatorFactory,
     read_topics: ReadTopics,
 ) -> anyhow::Result<()> {
+    // The node's config decides this too late for the files of `--nodes` and `--ephemeral`.
+    if options.secure {
+        privacy::protect_new_files();
+    }
+
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {
         services::report_starting(&options.services);
@@ -146,6 +152,7 @@ fn run(
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+    private_data::protect(&config);
     self_format::format_from_properties(&config)?;
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {

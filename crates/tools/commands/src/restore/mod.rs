@@ -177,6 +177,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             topic::run(session, &options, admin, &store, name).await
         });
     }
+    // The backup may be that of a secured cluster, even if the restore has no properties.
+    ottla_log::internal::privacy::protect_new_files();
+
     let target = nodes::Target::read(&options, properties)?;
     runtime()?.block_on(async {
         let store = Store::new(remote.open(session).await?);

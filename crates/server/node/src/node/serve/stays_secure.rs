@@ -130,7 +130,7 @@ fn is_unsecured(options: &Options, config: &BrokerConfig) -> bool {
     !options.secure && !options.insecure && !is_secured
 }
 
-fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
+pub(super) fn directories(config: &BrokerConfig) -> impl Iterator<Item = &PathBuf> {
     config.log_dirs.iter().chain([&config.metadata_log_dir])
 }
 

@@ -1,0 +1,45 @@
+//! Decides whether a node keeps its files from the other users of its machine.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use ottla_control_plane::config::BrokerConfig;
+use ottla_log::internal::privacy;
+use tracing::warn;
+
+use super::stays_secure::directories;
+
+/// Protects the files of a node that has TLS, logins or ACLs. Any other node gives its records to
+/// every client, and its files have the same modes as Kafka's.
+pub(super) fn protect(config: &BrokerConfig) {
+    if !config.has_secured_listener() && config.authorizer.is_none() {
+        return;
+    }
+
+    privacy::protect_new_files();
+
+    // The metadata directory is often a log directory too.
+    for dir in BTreeSet::from_iter(directories(config)) {
+        // Startup formats a missing directory, and reports a failed one.
+        if let Err(error) = privacy::protect_existing_files(dir)
+            && error.reason.kind() == ErrorKind::PermissionDenied
+            && is_open_to_others(dir)
+        {
+            warn!(
+                "other users of this machine may be able to read the data in {}, because its mode \
+                 cannot be changed ({error}); make the node's user the owner of its files",
+                dir.display()
+            );
+        }
+    }
+}
+
+/// Returns whether other users may enter the directory and all those above it.
+fn is_open_to_others(dir: &Path) -> bool {
+    let may_enter = |dir: &Path| dir.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
+
+    dir.canonicalize()
+        .is_ok_and(|dir| dir.ancestors().all(may_enter))
+}
