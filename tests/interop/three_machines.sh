@@ -8,7 +8,8 @@ is_running() { [ -e /var/lib/pid ] && kill -0 "$(cat /var/lib/pid)" 2> /dev/null
 
 start() {
     user=$(unit User)
-    for name in $(unit StateDirectory); do install -d -o "$user" -g "$user" "/var/lib/$name"; done
+    for name in $(unit StateDirectory); do install -d -m "$(unit StateDirectoryMode)" -o "$user" -g "$user" "/var/lib/$name"; done
+    umask "$(unit UMask)"
     cd /
     # shellcheck disable=SC2046 # The unit's values are lists of words.
     setsid setpriv --reuid="$user" --regid="$user" --clear-groups \

@@ -92,6 +92,27 @@ fn a_second_run_renews_and_adds_and_keeps_the_identity_and_edits() {
     expect_failure(home, "cluster init c", "authority.json is missing");
 }
 
+/// The test above shows that the package has the same unit.
+#[test]
+fn the_unit_keeps_data_private_and_never_gives_up() {
+    let dir = tempfile::tempdir().expect("a directory");
+    init(dir.path(), "c a b c --data-dir /data --remote /bucket");
+    let unit = fs::read_to_string(dir.path().join("c/nodes/a/ottla.service")).expect("readable");
+    let (unit_section, rest) = unit.split_once("[Service]").expect("a section");
+    let (service_section, _) = rest.split_once("[Install]").expect("a section");
+
+    // systemd ignores a setting in the wrong section.
+    for (section, setting) in [
+        (unit_section, "StartLimitIntervalSec=0"),
+        (service_section, "RestartSec=5"),
+        (service_section, "OOMPolicy=continue"),
+        (service_section, "StateDirectoryMode=0750"),
+        (service_section, "UMask=0027"),
+    ] {
+        assert!(section.lines().any(|line| line == setting), "{setting}");
+    }
+}
+
 #[test]
 fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
     let dir = tempfile::tempdir().expect("a directory");
