@@ -1,5 +1,6 @@
 //! Wire-level tests of share groups: membership, acquisition, acknowledgement and recovery.
 
+mod compaction;
 mod dead_letters;
 mod tiered;
 
@@ -22,11 +23,14 @@ use ottla::protocol::messages::share_acknowledge_request::{
 };
 use ottla::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use ottla::protocol::messages::share_fetch_response::PartitionData;
+use ottla::protocol::messages::write_share_group_state_request::{
+    PartitionData as WrittenPartition, StateBatch, WriteStateData,
+};
 use ottla::protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
     ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, WriteShareGroupStateRequest,
 };
 use test_support::broker::Broker;
 use test_support::connection::Connection;
@@ -195,6 +199,53 @@ impl Member {
         acquired_ranges(&self.fetched(&request))
     }
 
+    /// Stores the group's state as a leader does that runs Apache Kafka or ottla 0.4.
+    fn write_state_as_kafka(&mut self, start_offset: i64, state_batches: Vec<StateBatch>) {
+        let partition = WrittenPartition {
+            state_epoch: -1,
+            leader_epoch: -1,
+            start_offset,
+            delivery_complete_count: 0,
+            state_batches,
+            ..Default::default()
+        };
+        let topic = WriteStateData {
+            topic_id: self.topic_id,
+            partitions: vec![partition],
+            ..Default::default()
+        };
+        let request = WriteShareGroupStateRequest {
+            group_id: GROUP.to_owned(),
+            topics: vec![topic],
+            ..Default::default()
+        };
+        assert_eq!(self.connection.errors(&request, 1), []);
+    }
+
+    /// Accepts these ranges, each in a request of its own.
+    fn accept(&mut self, ranges: &[(i64, i64, i16)]) {
+        for &(first, last, _) in ranges {
+            assert_eq!(self.acknowledge(first, last, ACCEPT), ErrorCode::None);
+        }
+    }
+
+    /// Fetches once with a short wait, and returns the acquired ranges. Ignores a partition's error,
+    /// as a consumer does.
+    fn poll(&mut self) -> Vec<(i64, i64, i16)> {
+        let request = ShareFetchRequest {
+            max_wait_ms: 100,
+            ..self.fetch_request(500)
+        };
+        let response = self.connection.call(&request, 2);
+        assert_eq!(response.error_code, 0);
+
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
+        partitions.flat_map(acquired_ranges).collect()
+    }
+
     fn fetched(&mut self, request: &ShareFetchRequest) -> PartitionData {
         let mut response = self.connection.call(request, 2);
         assert_eq!(response.error_code, 0);
@@ -264,6 +315,13 @@ fn acquired_ranges(data: &PartitionData) -> Vec<(i64, i64, i16)> {
     data.acquired_records
         .iter()
         .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
+        .collect()
+}
+
+fn offsets_in(ranges: &[(i64, i64, i16)]) -> Vec<i64> {
+    ranges
+        .iter()
+        .flat_map(|&(first, last, _)| first..=last)
         .collect()
 }
 
@@ -559,12 +617,11 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     }
     assert_eq!(producer.send("t", 0, "still open"), ErrorCode::None);
     let mut a = Member::join(&broker, "a");
-    // Transaction markers are acquired like other offsets, and clients acknowledge them as gaps.
     let mut found = a.fetch(20);
-    while found.last().is_none_or(|(_, last, _)| *last < 5) {
+    while found.last().is_none_or(|(_, last, _)| *last < 4) {
         found.extend(a.fetch(20));
     }
-    assert_eq!(found, [(0, 1, 1), (3, 5, 1)]);
+    assert_eq!(found, [(0, 1, 1), (4, 4, 1)]);
     assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
     let request = a.fetch_request(20);
     a.connection.send(&request, 2);

@@ -1,5 +1,6 @@
 //! Tests of share group dead-letter queues, including queues that are missing or reject records.
 
+use ottla::coordinator::share::batches::delivery_state;
 use ottla::protocol::batch::{BatchBuilder, Batches};
 use ottla::protocol::compression::Compression;
 use test_support::broker::command;
@@ -466,7 +467,20 @@ fn a_transaction_marker_is_not_dead_lettered() {
     let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
     assert_eq!(producer.send("t", 0, "committed"), ErrorCode::None);
     producer.finish(true);
-    it.reject(2);
+    wait_until("the marker is written", || {
+        it.connection.fetch("t", 0, 0).high_watermark == 3
+    });
+
+    let mut member = Member::join(&it.broker, "a");
+    let rejected = StateBatch {
+        first_offset: 0,
+        last_offset: 2,
+        delivery_state: delivery_state::ARCHIVING,
+        delivery_count: 1,
+        ..Default::default()
+    };
+    member.write_state_as_kafka(0, vec![rejected]);
+    assert_eq!(member.poll(), []);
     assert_eq!(
         it.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]

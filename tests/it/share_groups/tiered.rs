@@ -3,6 +3,7 @@
 use test_support::records::values;
 use test_support::wait::wait_until;
 
+use super::compaction::produce_keys;
 use super::*;
 use crate::tiered::fixture::{EARLIEST_LOCAL, TieredCluster, value};
 
@@ -46,13 +47,14 @@ fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_le
         Member::join(tiered.node(1), "a"),
         Vec::<(i64, i64, i16)>::new(),
     );
-    while acquired.last().is_none_or(|(_, last, _)| *last < 40) {
+    while acquired.last().is_none_or(|(_, last, _)| *last < 39) {
         acquired.extend(member.fetch(100));
     }
     acquired.iter().for_each(|(first, last, _)| {
         assert_eq!(member.acknowledge(*first, *last, REJECT), ErrorCode::None)
     });
     wait_until("the group has no lag", || {
+        assert_eq!(member.poll(), []);
         describe(&mut connection).is_some_and(|it| it.lag == 0)
     });
     let letters: Vec<i64> = values(&connection.fetch("dlq.g", 0, 0))
@@ -60,4 +62,47 @@ fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_le
         .map(|(_, copy)| copy.parse().expect("a number"))
         .collect();
     assert_eq!(letters, Vec::from_iter((5..8).chain(21..40)));
+}
+
+#[test]
+fn a_group_crosses_gaps_in_a_topic_that_was_compacted_before_it_was_tiered() {
+    let tiered = TieredCluster::start(
+        1,
+        &[
+            "group.share.assignment.interval.ms=0",
+            "log.cleaner.backoff.ms=50",
+        ],
+    );
+    let mut connection = tiered.node(1).connect();
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("internal.segment.bytes", "1024"),
+        ("remote.storage.enable", "false"),
+    ];
+    connection.create_topic_with("t", 1, &configs);
+    produce_keys(&mut connection, &["first"], b"value");
+    for _ in 0..50 {
+        produce_keys(&mut connection, &["same"; 40], b"value");
+    }
+    produce_keys(&mut connection, &["last"], &[b'x'; 900]);
+    let kept = [0, 2000, 2001];
+    wait_until("the topic is compacted", || {
+        connection.everything("t").len() == kept.len()
+    });
+
+    tiered.alter(
+        "t",
+        "cleanup.policy=delete,retention.ms=-1,remote.storage.enable=true,local.retention.bytes=1",
+    );
+    wait_until("the gaps leave the disk", || {
+        tiered.offset("t", EARLIEST_LOCAL) >= 2001
+    });
+    connection.await_coordinator(0, GROUP);
+    set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
+
+    let mut member = Member::join(tiered.node(1), "a");
+    for offset in kept {
+        assert_eq!(member.fetch(1), [(offset, offset, 1)]);
+    }
 }

@@ -20,14 +20,17 @@ use ottla_replication::waiters::Waiter;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::records::Records;
 
-use super::log_batches::{self, LocatedBatch};
+use super::log_batches;
 use super::share_partition::{AcquireMode, AcquireParams, AcquiredRange, LogBatch};
-use super::{LoadedShare, ShareError, SharePartitions, State, TopicIdPartition};
+use super::{LoadedShare, ShareError, SharePartitions, State, StateWrite, TopicIdPartition};
 use crate::cold_reads::{ColdReads, MAX_DISK_WAITS};
 use crate::remote_reads::RequestReads;
 
 /// The size of a remote read. Small, because records that are not acquired are read again.
 const REMOTE_READ_BYTES: usize = 1 << 20;
+
+/// The factor by which a read may exceed the previous one, so that one gap causes no huge read.
+const MAX_READ_GROWTH: i64 = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ShareFetch {
@@ -164,7 +167,10 @@ impl PendingFetch<'_> {
                 let has_changes = fetched
                     .iter()
                     .any(|it| it.error.is_some() || !it.acquired.is_empty());
-                if again && !has_changes {
+                if again && !has_changes && tokio::time::Instant::now() < deadline {
+                    // A long run of batches without records takes many reads.
+                    awaited.clear();
+                    tokio::task::yield_now().await;
                     continue;
                 }
                 if is_late || has_changes {
@@ -212,12 +218,16 @@ impl PendingFetch<'_> {
         let mut offsets = Vec::new();
         for (at, (_, loaded)) in self.partitions.iter().enumerate() {
             let Ok(loaded) = loaded else { continue };
-            if let State::Active(partition) = &loaded.lock().state
+            let inner = loaded.lock();
+            if let State::Active(partition) = &inner.state
                 && partition.can_acquire(&settings)
             {
-                let fetch_offset = partition.next_fetch_offset();
-                let bound = partition.acquire_bound(fetch_offset, self.fetch.max_records);
-                offsets.push((at, fetch_offset, bound));
+                let span = self
+                    .fetch
+                    .max_records
+                    .saturating_mul(inner.offsets_per_record);
+                let bound = partition.first_new_offset().saturating_add(span);
+                offsets.push((at, partition.next_fetch_offset(), bound));
             }
         }
         let max_bytes = (self.fetch.max_bytes / offsets.len().max(1)).max(1);
@@ -288,8 +298,7 @@ impl PendingFetch<'_> {
     }
 
     /// Acquires the records that were read. Also returns whether to retry immediately, because
-    /// another member won the race or the log start offset advanced. Retries terminate, because the
-    /// share partition advances each time.
+    /// another member won the race or the share partition skipped offsets without records.
     fn acquire(&self, candidates: Vec<Candidate>) -> (Vec<FetchedPartition>, bool) {
         let mut remaining = self.fetch.max_records;
         let mut again = false;
@@ -327,22 +336,22 @@ impl PendingFetch<'_> {
         if read.records.is_empty() || max_records <= 0 {
             return Ok(FetchedPartition::empty(id));
         }
-        let bound = match &loaded.lock().state {
-            State::Active(partition) => partition.acquire_bound(fetch_offset, max_records),
+        let first_new_offset = match &loaded.lock().state {
+            State::Active(partition) => partition.first_new_offset(),
             _ => return Ok(FetchedPartition::empty(id)),
         };
         let dir = loaded.partition.log()?.dir();
-        let placed = log_batches::read(
+        let located = log_batches::read(
             &read.records,
             &dir,
-            bound,
+            first_new_offset,
+            max_records,
             read.aborted_transactions.as_deref(),
         );
-        let placed: Vec<LocatedBatch> = placed.map_err(|error| {
+        let located = located.map_err(|error| {
             tracing::error!("records of {} cannot be read: {error}", loaded.key);
             ErrorCode::KafkaStorageError
         })?;
-        let batches: Vec<LogBatch> = placed.iter().map(|it| it.batch).collect();
         let settings = self.shares.settings(&self.fetch.group_id);
         let params = AcquireParams {
             member_id: &self.fetch.member_id,
@@ -360,20 +369,34 @@ impl PendingFetch<'_> {
                 // Another member acquired the records first.
                 return Ok(FetchedPartition::empty(id));
             }
-            partition.acquire(
-                self.shares.clock.monotonic_ms(),
-                &settings,
-                &params,
-                &batches,
-            )
+            let now_ms = self.shares.clock.monotonic_ms();
+            let acquired = partition.acquire(now_ms, &settings, &params, &located.batches);
+
+            if acquired.is_empty() && partition.next_fetch_offset() != fetch_offset {
+                // No acknowledgement will follow, so store the progress that lowers the lag now.
+                let write = StateWrite {
+                    transition: None,
+                    state_batches: Vec::new(),
+                    answer: None,
+                };
+                self.shares.queue(loaded, &mut inner, write);
+            }
+            let max_ratio = inner.offsets_per_record.saturating_mul(MAX_READ_GROWTH);
+            inner.offsets_per_record =
+                offsets_per_record(fetch_offset, &located.batches).min(max_ratio);
+            acquired
         };
         // There are new locks to expire, and the start offset may have skipped deleted records.
         loaded.locks_changed.notify_one();
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
             return Ok(FetchedPartition::empty(id));
         };
-        let records =
-            log_batches::slice(&read.records, &placed, first.first_offset, last.last_offset);
+        let records = log_batches::slice(
+            &read.records,
+            &located,
+            first.first_offset,
+            last.last_offset,
+        );
         Ok(FetchedPartition {
             partition: id,
             error: None,
@@ -396,4 +419,16 @@ impl PendingFetch<'_> {
         }
         FetchedPartition::empty(id)
     }
+}
+
+/// Returns how many offsets `batches` span for each record that they deliver, rounded up.
+fn offsets_per_record(fetch_offset: i64, batches: &[LogBatch]) -> i64 {
+    let last_offset = batches
+        .last()
+        .map_or(fetch_offset, |batch| batch.last_offset);
+    let record_count: i64 = batches
+        .iter()
+        .map(|batch| batch.record_count_from(fetch_offset))
+        .sum();
+    (last_offset - fetch_offset).max(0) / record_count.max(1) + 1
 }

@@ -87,6 +87,21 @@ pub(crate) struct RecordRange {
 }
 
 impl RecordRange {
+    pub(crate) fn unlocked(last_offset: i64, state: RecordState, delivery_count: i16) -> Self {
+        RecordRange {
+            last_offset,
+            state,
+            delivery_count,
+            lock: None,
+            transition: None,
+        }
+    }
+
+    /// Returns whether these offsets were archived without a delivery, as they hold no records.
+    pub(crate) fn is_gap(&self) -> bool {
+        self.state == RecordState::Archived && self.delivery_count == 0
+    }
+
     pub(crate) fn is_available(&self) -> bool {
         self.state == RecordState::Available && self.transition.is_none()
     }
@@ -171,6 +186,19 @@ impl InFlight {
     pub(crate) fn insert(&mut self, first_offset: i64, run: RecordRange) {
         self.batches.insert(first_offset, run.last_offset);
         self.runs.insert(first_offset, run);
+    }
+
+    /// Extends the last run to `last_offset` if it is a gap. Returns whether it is.
+    pub(crate) fn extend_last_gap(&mut self, last_offset: i64) -> bool {
+        let run = self.runs.values_mut().next_back();
+        let batch_end = self.batches.values_mut().next_back();
+        let Some((run, batch_end)) = run.filter(|run| run.is_gap()).zip(batch_end) else {
+            return false;
+        };
+
+        run.last_offset = last_offset;
+        *batch_end = last_offset;
+        true
     }
 
     /// Splits the record range containing `offset`, so that a range starts at `offset`.

@@ -1,8 +1,10 @@
-//! Finds the batches in records that were read from a log. It reads only their headers, to learn
-//! where each batch begins and ends, and whether its transaction was aborted. Source:
-//! `SharePartition.fetchAbortedTransactionRecordBatches`, `ShareFetchUtils.maybeSliceFetchRecords`.
+//! Finds the batches in records that were read from a log, and the offsets in them that hold
+//! nothing to deliver. It reads only their headers, unless a batch is partly compacted.
+//! Source: `SharePartition.fetchAbortedTransactionRecordBatches`,
+//! `ShareFetchUtils.maybeSliceFetchRecords`.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -12,7 +14,8 @@ use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log};
 use ottla_tiered_storage::is_abort_marker;
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::internal::SharedSort;
-use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
+use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, DecompressionLimits};
+use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::records::Records;
 
 use super::share_partition::LogBatch;
@@ -20,11 +23,12 @@ use super::share_partition::LogBatch;
 /// The read size, chosen so that one read covers the headers of several small batches.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LocatedBatch {
-    pub(super) batch: LogBatch,
-    pub(super) position: usize,
-    pub(super) size_bytes: usize,
+/// Whole batches from the beginning of a read.
+#[derive(Default)]
+pub(super) struct LocatedBatches {
+    pub(super) batches: Vec<LogBatch>,
+    /// The byte range of each batch.
+    positions: Vec<Range<usize>>,
 }
 
 /// A read buffer over records in memory or in a file.
@@ -63,14 +67,16 @@ impl ReadBuffer<'_> {
     }
 }
 
-/// Returns the whole batches of `records` that begin before the offset `bound`. `dir` is the log's
-/// directory, which is marked as failed if its file cannot be read.
+/// Returns the whole batches of `records`, until they have `max_records` to deliver from
+/// `first_new_offset` on. `dir` is the log's directory, which is marked as failed if its file
+/// cannot be read.
 pub(super) fn read(
     records: &Records,
     dir: &Path,
-    bound: i64,
+    first_new_offset: i64,
+    max_records: i64,
     aborted: Option<&[AbortedTransaction]>,
-) -> Result<Vec<LocatedBatch>, StorageError> {
+) -> Result<LocatedBatches, StorageError> {
     let mut pending: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
     // Sort in descending order, so that `pop` returns the earliest transaction.
     pending.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
@@ -81,14 +87,15 @@ pub(super) fn read(
         bytes: Bytes::new(),
         start: 0,
     };
-    let mut batches = Vec::new();
+    let mut located = LocatedBatches::default();
     let mut position = 0;
-    while position < records.len() {
+    let mut new_records = 0;
+    while position < records.len() && new_records < max_records {
         let Ok(header) = BatchHeader::parse(window.at(position, BATCH_OVERHEAD)?) else {
             break;
         };
         let size_bytes = header.size_bytes();
-        if position + size_bytes > records.len() || header.base_offset >= bound {
+        if position + size_bytes > records.len() {
             break;
         }
         let mut is_aborted = false;
@@ -107,19 +114,56 @@ pub(super) fn read(
                     header.is_transactional() && aborted_producers.contains(&header.producer_id);
             }
         }
+
+        let gaps = if is_aborted || header.is_control() || header.record_count == 0 {
+            vec![(header.base_offset, header.last_offset())]
+        } else if i64::from(header.record_count) < header.count_from_offsets() {
+            let bytes = window.at(position, size_bytes)?;
+            // A batch that cannot be decoded is delivered whole, so that the member reports it.
+            match header.compression() {
+                Ok(Compression::None) => compacted_ranges(bytes),
+                _ => tokio::task::block_in_place(|| compacted_ranges(bytes)),
+            }
+            .unwrap_or_default()
+        } else {
+            Vec::new()
+        };
         let batch = LogBatch {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
-            aborted: is_aborted,
+            gaps,
         };
-        batches.push(LocatedBatch {
-            batch,
-            position,
-            size_bytes,
-        });
+
+        new_records += batch.record_count_from(first_new_offset);
+        located.batches.push(batch);
+        located.positions.push(position..position + size_bytes);
         position += size_bytes;
     }
-    Ok(batches)
+    Ok(located)
+}
+
+/// Returns the offset ranges that compaction has removed from a batch, or `None` if it is invalid.
+fn compacted_ranges(bytes: &[u8]) -> Option<Vec<(i64, i64)>> {
+    let batch = BatchView::parse(bytes).ok()?;
+    let last_offset = batch.header().last_offset();
+
+    let mut ranges = Vec::new();
+    let mut next_offset = batch.header().base_offset;
+    for record in batch.summaries(DecompressionLimits::default()) {
+        let offset = record.ok()?.offset;
+        if !(next_offset..=last_offset).contains(&offset) {
+            return None;
+        }
+        if offset > next_offset {
+            ranges.push((next_offset, offset - 1));
+        }
+        next_offset = offset + 1;
+    }
+
+    if next_offset <= last_offset {
+        ranges.push((next_offset, last_offset));
+    }
+    Some(ranges)
 }
 
 /// Returns whether this offset is known to hold the marker of a transaction.
@@ -145,15 +189,15 @@ pub(super) fn is_marker(log: &Log, offset: i64) -> bool {
 }
 
 /// Returns the whole batches of `records` that cover `first..=last`.
-pub(super) fn slice(records: &Records, batches: &[LocatedBatch], first: i64, last: i64) -> Records {
-    let mut within = batches
-        .iter()
-        .filter(|it| it.batch.last_offset >= first && it.batch.base_offset <= last);
+pub(super) fn slice(records: &Records, located: &LocatedBatches, first: i64, last: i64) -> Records {
+    let mut within = std::iter::zip(&located.batches, &located.positions)
+        .filter(|(batch, _)| batch.last_offset >= first && batch.base_offset <= last)
+        .map(|(_, position)| position);
     let Some(begin) = within.next() else {
         return Records::default();
     };
     let end = within.next_back().unwrap_or(begin);
-    let (from, to) = (begin.position, end.position + end.size_bytes);
+    let (from, to) = (begin.start, end.end);
     match records {
         Records::Bytes(bytes) => Records::Bytes(bytes.slice(from..to)),
         Records::File(slice) => Records::File(FileSlice {
@@ -170,7 +214,6 @@ mod tests {
     use std::sync::Arc;
 
     use ottla_wire::protocol::batch::{BatchBuilder, BatchViewMut, ControlRecord};
-    use ottla_wire::protocol::compression::Compression;
 
     use super::*;
 
@@ -213,31 +256,21 @@ mod tests {
         }
         let cut = bytes.len() - 10;
         for records in in_memory_and_in_file(&bytes[..cut]) {
-            let found = read(&records, Path::new("log"), i64::MAX, None).expect("read");
-            assert_eq!(found.len(), 39);
+            let found = read(&records, Path::new("log"), 0, i64::MAX, None).expect("read");
+            assert_eq!(found.batches.len(), 39);
             assert_eq!(
-                found[38].batch,
+                found.batches[38],
                 LogBatch {
                     base_offset: 380,
                     last_offset: 384,
-                    aborted: false
+                    gaps: Vec::new()
                 }
             );
-            assert_eq!(
-                read(&records, Path::new("log"), 21, None)
-                    .expect("read")
-                    .len(),
-                3
-            );
+            let limited = read(&records, Path::new("log"), 12, 4, None).expect("read");
+            assert_eq!(limited.batches.len(), 3);
             let part = slice(&records, &found, 12, 23);
-            let again = read(&part, Path::new("log"), i64::MAX, None).expect("read");
-            assert_eq!(
-                again
-                    .iter()
-                    .map(|it| it.batch.base_offset)
-                    .collect::<Vec<_>>(),
-                [10, 20]
-            );
+            let again = read(&part, Path::new("log"), 0, i64::MAX, None).expect("read");
+            assert_eq!(again.batches, found.batches[1..3]);
             assert!(slice(&records, &found, 5, 9).is_empty());
         }
     }
@@ -261,11 +294,34 @@ mod tests {
             first_offset: 0,
         }];
         for records in in_memory_and_in_file(&bytes) {
-            let found = read(&records, Path::new("log"), i64::MAX, Some(&aborted)).expect("read");
-            assert_eq!(
-                found.iter().map(|it| it.batch.aborted).collect::<Vec<_>>(),
-                [true, false, false, false]
-            );
+            let found =
+                read(&records, Path::new("log"), 0, i64::MAX, Some(&aborted)).expect("read");
+            let gaps: Vec<_> = found.batches.into_iter().map(|batch| batch.gaps).collect();
+            assert_eq!(gaps, [vec![(0, 0)], vec![], vec![(2, 2)], vec![]]);
+        }
+    }
+
+    #[test]
+    fn a_partly_compacted_batch_has_gaps_unless_it_cannot_be_decoded() {
+        let mut builder = BatchBuilder::new(Compression::Gzip).base_offset(10);
+        for offset in [12, 13, 17] {
+            builder
+                .append_with_offset(offset, 1, None, Some(b"value"), &[])
+                .expect("a small record");
+        }
+        builder.override_last_offset(19);
+        let intact = builder.finish_vec().expect("a batch");
+        let mut damaged = intact.clone();
+        damaged[BATCH_OVERHEAD] ^= 1;
+
+        for (bytes, gaps) in [
+            (intact, &[(10, 11), (14, 16), (18, 19)][..]),
+            (damaged, &[]),
+        ] {
+            for records in in_memory_and_in_file(&bytes) {
+                let found = read(&records, Path::new("log"), 0, i64::MAX, None).expect("read");
+                assert_eq!(found.batches[0].gaps, gaps);
+            }
         }
     }
 }

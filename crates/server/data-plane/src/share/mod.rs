@@ -137,6 +137,8 @@ struct LoadedShareState {
     /// Why the dead letters cannot be written, if that has lasted.
     dead_letter_failure: Option<String>,
     persisted: resets::PersistedState,
+    /// How sparse the log was at the last read, which decides how far the next one goes.
+    offsets_per_record: i64,
 }
 
 impl LoadedShareState {
@@ -355,6 +357,7 @@ impl SharePartitions {
                 is_archiving: false,
                 dead_letter_failure: None,
                 persisted: resets::PersistedState::default(),
+                offsets_per_record: 1,
             }),
             waiters: Arc::default(),
             locks_changed: Arc::default(),

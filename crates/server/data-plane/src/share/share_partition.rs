@@ -10,6 +10,7 @@
 //! - A record is acquired by at most one member at a time.
 //! - A record is never redelivered once its acceptance is persisted.
 //! - A record's delivery count never exceeds the limit.
+//! - Only offsets that hold a record are acquired.
 //! - The start offset never decreases, and never passes a record waiting to be dead-lettered.
 //!
 //! Differs from Kafka only internally and not in the protocol. States are stored for runs of
@@ -18,10 +19,12 @@
 //! member has them.
 
 mod archiving;
+mod gaps;
 
 use std::sync::Arc;
 
 pub(crate) use self::archiving::DeadRecord;
+pub(crate) use self::gaps::LogBatch;
 use ottla_coordinator::share::batches::StateBatch;
 use ottla_coordinator::share::{ReadState, WriteState};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -52,14 +55,6 @@ pub(crate) enum AcquireMode {
     BatchOptimized,
     /// The member never gets more records than the limit.
     RecordLimit,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogBatch {
-    pub(crate) base_offset: i64,
-    pub(crate) last_offset: i64,
-    /// Whether the batch belongs to an aborted transaction and the group must not read it.
-    pub(crate) aborted: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -157,13 +152,6 @@ impl SharePartition {
             in_flight: InFlight::default(),
             next_transition: 0,
         };
-        let unlocked = |last_offset, state, delivery_count| RecordRange {
-            last_offset,
-            state,
-            delivery_count,
-            lock: None,
-            transition: None,
-        };
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
             if batch.first_offset < next_offset
@@ -181,12 +169,12 @@ impl SharePartition {
             if batch.first_offset > next_offset {
                 partition.in_flight.insert(
                     next_offset,
-                    unlocked(batch.first_offset - 1, RecordState::Available, 0),
+                    RecordRange::unlocked(batch.first_offset - 1, RecordState::Available, 0),
                 );
             }
             partition.in_flight.insert(
                 batch.first_offset,
-                unlocked(batch.last_offset, state, batch.delivery_count),
+                RecordRange::unlocked(batch.last_offset, state, batch.delivery_count),
             );
             next_offset = batch.last_offset + 1;
         }
@@ -237,7 +225,7 @@ impl SharePartition {
     }
 
     /// Returns the first offset that has never been delivered.
-    fn first_new_offset(&self) -> i64 {
+    pub(crate) fn first_new_offset(&self) -> i64 {
         if self.in_flight.is_empty() {
             self.end_offset
         } else {
@@ -245,12 +233,12 @@ impl SharePartition {
         }
     }
 
+    /// Counts the records that `share.partition.max.record.locks` limits.
     fn in_flight_records(&self) -> i64 {
-        if self.in_flight.is_empty() {
-            0
-        } else {
-            self.end_offset - self.start_offset + 1
-        }
+        let records = self.in_flight.runs().filter(|(_, run)| !run.is_gap());
+        records
+            .map(|(first, run)| run.last_offset - first + 1)
+            .sum()
     }
 
     /// Returns whether the in-flight state allows acquiring more records. Does not check the log.
@@ -259,17 +247,8 @@ impl SharePartition {
             || self.in_flight_records() < settings.max_in_flight_records
     }
 
-    /// Returns an exclusive upper bound on the offsets that acquiring `max_records` can reach.
-    pub(crate) fn acquire_bound(&self, fetch_offset: i64, max_records: i64) -> i64 {
-        self.end_offset
-            .max(fetch_offset)
-            .saturating_add(max_records.max(0))
-            .saturating_add(1)
-    }
-
-    /// Acquires records for a member. `batches` are the log's batches. They must not overlap, and
-    /// the first one must begin at or before the fetch offset unless the log has a gap there. The
-    /// result is sorted.
+    /// Acquires records for a member. `batches` are the log's batches from the fetch offset on.
+    /// They must not overlap. The result is sorted.
     pub(crate) fn acquire(
         &mut self,
         now_ms: u64,
@@ -277,81 +256,52 @@ impl SharePartition {
         params: &AcquireParams<'_>,
         batches: &[LogBatch],
     ) -> Vec<AcquiredRange> {
-        let (Some(first_batch), Some(last_batch)) = (batches.first(), batches.last()) else {
+        let Some(last_offset) = batches.last().map(|batch| batch.last_offset) else {
             return Vec::new();
         };
-        if last_batch.last_offset < self.start_offset {
-            return Vec::new();
-        }
-        let mut last_offset = last_batch.last_offset;
-        let mut max_records = params
-            .max_records
-            .min(settings.max_in_flight_records - self.in_flight_records());
-        if max_records <= 0 {
-            // No new records may be acquired, but released ones can be redelivered.
-            max_records = params
-                .max_records
-                .min(self.end_offset - params.fetch_offset + 1);
-            last_offset = last_offset.min(self.end_offset);
-        }
-        if max_records <= 0 {
-            return Vec::new();
-        }
-        self.archive_stale(params.fetch_offset, first_batch.base_offset);
+        let gaps = gaps::find(params.fetch_offset, batches);
+        self.archive_gaps(&gaps);
 
-        let mut base_offset = first_batch.base_offset;
-        match self.in_flight.floor_batch(base_offset) {
-            None => base_offset = base_offset.max(self.start_offset),
-            Some((first, last)) if last >= base_offset => base_offset = first,
-            Some(_) => {}
-        }
+        // If no new records may be acquired, released ones can still be redelivered.
+        let free_locks = settings.max_in_flight_records - self.in_flight_records();
+        let max_records = if free_locks > 0 {
+            params.max_records.min(free_locks)
+        } else {
+            params.max_records
+        };
         let lock = AcquisitionLock {
             member_id: Arc::clone(params.member_id),
             expires_at_ms: now_ms.saturating_add(settings.lock_duration_ms),
         };
-        let known = self
-            .in_flight
-            .batches_between(first_batch.base_offset.min(base_offset), last_offset);
+        let is_exact = params.mode == AcquireMode::RecordLimit;
+
+        let first_batch = self.in_flight.floor_batch(params.fetch_offset);
+        let first_offset = first_batch.map_or(params.fetch_offset, |(first, _)| first);
         let mut acquired = Vec::new();
         let mut count = 0;
-        let mut only_known = false;
-        for &(first, last) in &known {
-            if count >= max_records || only_known {
-                break;
-            }
-            let (from, to) = (first.max(first_batch.base_offset), last.min(last_offset));
-            let throttled = self.is_throttled(settings, from, to);
+        for (first, last) in self.in_flight.batches_between(first_offset, last_offset) {
+            let range = (first.max(params.fetch_offset), last.min(last_offset));
+            let throttled = self.is_throttled(settings, range.0, range.1);
             if throttled && count > 0 {
                 // Isolate failing records, so that others do not fail with them.
-                only_known = true;
-                break;
+                return acquired;
             }
-            let limit = (params.mode == AcquireMode::RecordLimit).then_some(max_records - count);
-            let got = self.acquire_in_flight(
-                settings,
-                &lock,
-                (first, last),
-                (from, to),
-                limit,
-                &mut acquired,
-            );
-            count += got;
-            only_known = throttled && got > 0;
+
+            let limit = is_exact.then_some(max_records - count);
+            count +=
+                self.acquire_in_flight(settings, &lock, (first, last), range, limit, &mut acquired);
+            if count >= max_records || (throttled && count > 0) {
+                return acquired;
+            }
         }
-        let next_new = known.last().map_or(base_offset, |&(_, last)| last + 1);
-        if !only_known && count < max_records && next_new <= last_offset {
-            self.acquire_new(
-                &lock,
-                params,
-                batches,
-                next_new,
-                last_offset,
-                max_records - count,
-                &mut acquired,
-            );
+        if free_locks <= 0 {
+            return acquired;
         }
-        self.archive_aborted(batches, &mut acquired);
-        self.advance_start_offset();
+
+        for batch in self.add_new_batches(params, batches, &gaps, max_records - count) {
+            let limit = is_exact.then_some(max_records - count);
+            count += self.acquire_in_flight(settings, &lock, batch, batch, limit, &mut acquired);
+        }
         acquired
     }
 
@@ -455,134 +405,45 @@ impl SharePartition {
         count
     }
 
-    /// Acquires records that have never been delivered.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "one step of `acquire`, which has these at hand"
-    )]
-    fn acquire_new(
+    /// Makes records available that have never been delivered, up to the end of the log batch that
+    /// reaches `max_records`. Returns the in-flight batches that they form.
+    fn add_new_batches(
         &mut self,
-        lock: &AcquisitionLock,
         params: &AcquireParams<'_>,
         batches: &[LogBatch],
-        first: i64,
-        last: i64,
+        gaps: &[(i64, i64)],
         max_records: i64,
-        acquired: &mut Vec<AcquiredRange>,
-    ) {
-        let first = if self.in_flight.is_empty() {
-            first.max(self.end_offset)
-        } else {
-            first
-        };
-        if first > last {
-            return;
+    ) -> Vec<(i64, i64)> {
+        let first_new = self.first_new_offset();
+        if let Some(&(_, last)) = gaps.iter().rfind(|&&(first, _)| first <= first_new) {
+            self.skip_new_offsets(last);
         }
-        let mut last_acquired = last;
-        if max_records < last - first + 1 {
-            // Round the limit up to the end of the log batch that contains the last record.
-            let wanted = first + max_records - 1;
-            let holder = batches
-                .iter()
-                .take_while(|batch| batch.base_offset <= wanted)
-                .last();
-            last_acquired = holder
-                .map_or(wanted, |batch| batch.last_offset.max(wanted))
-                .min(last);
-        }
-        let mut run = RecordRange {
-            last_offset: last_acquired,
-            state: RecordState::Acquired,
-            delivery_count: 1,
-            lock: Some(lock.clone()),
-            transition: None,
-        };
-        if self.in_flight.is_empty() {
-            self.start_offset = self.start_offset.max(first);
-        }
-        self.end_offset = self.end_offset.max(last_acquired);
-        if params.mode == AcquireMode::RecordLimit {
-            let limited = last_acquired.min(first + max_records - 1);
-            self.in_flight.insert(first, run);
-            self.in_flight.update(limited + 1, last_acquired, |_, run| {
-                run.state = RecordState::Available;
-                run.delivery_count = 0;
-                run.lock = None;
-            });
-            acquired.push(AcquiredRange {
-                first_offset: first,
-                last_offset: limited,
-                delivery_count: 1,
-            });
-            return;
-        }
-        let mut begin = first;
-        let mut cuts = Vec::new();
-        if last_acquired - first + 1 > params.batch_size {
-            for batch in batches
-                .iter()
-                .take_while(|batch| batch.base_offset <= last_acquired)
-            {
-                if batch.base_offset > begin && batch.base_offset - begin >= params.batch_size {
-                    cuts.push((begin, batch.base_offset - 1));
-                    begin = batch.base_offset;
-                }
+
+        let mut added = Vec::new();
+        let mut first = self.first_new_offset();
+        let mut count = 0;
+        let mut count_before_first = 0;
+        for (index, batch) in batches.iter().enumerate() {
+            count += batch.record_count_from(first);
+            let is_last = count >= max_records || index + 1 == batches.len();
+            let is_full = params.mode == AcquireMode::BatchOptimized
+                && count - count_before_first >= params.batch_size;
+            if (is_last || is_full) && batch.last_offset >= first {
+                let run = RecordRange::unlocked(batch.last_offset, RecordState::Available, 0);
+                self.in_flight.insert(first, run);
+                self.end_offset = batch.last_offset;
+                added.push((first, batch.last_offset));
+
+                first = batch.last_offset + 1;
+                count_before_first = count;
+            }
+            if is_last {
+                break;
             }
         }
-        cuts.push((begin, last_acquired));
-        for (first_offset, last_offset) in cuts {
-            run.last_offset = last_offset;
-            self.in_flight.insert(first_offset, run.clone());
-            acquired.push(AcquiredRange {
-                first_offset,
-                last_offset,
-                delivery_count: 1,
-            });
-        }
-    }
 
-    /// Archives the offsets between the fetch offset and the first batch, which compaction removed.
-    fn archive_stale(&mut self, fetch_offset: i64, base_offset: i64) {
-        if fetch_offset < base_offset {
-            self.in_flight
-                .update(fetch_offset, base_offset - 1, |_, run| {
-                    if run.state == RecordState::Available {
-                        archive(run);
-                    }
-                });
-            self.advance_start_offset();
-        }
-    }
-
-    /// Archives records of aborted transactions, and removes them from `acquired`.
-    fn archive_aborted(&mut self, batches: &[LogBatch], acquired: &mut Vec<AcquiredRange>) {
-        for batch in batches.iter().filter(|batch| batch.aborted) {
-            self.in_flight
-                .update(batch.base_offset, batch.last_offset, |_, run| {
-                    if run.state == RecordState::Acquired {
-                        archive(run);
-                    }
-                });
-            let whole = std::mem::take(acquired);
-            for it in whole {
-                if it.last_offset < batch.base_offset || it.first_offset > batch.last_offset {
-                    acquired.push(it);
-                    continue;
-                }
-                if it.first_offset < batch.base_offset {
-                    acquired.push(AcquiredRange {
-                        last_offset: batch.base_offset - 1,
-                        ..it
-                    });
-                }
-                if it.last_offset > batch.last_offset {
-                    acquired.push(AcquiredRange {
-                        first_offset: batch.last_offset + 1,
-                        ..it
-                    });
-                }
-            }
-        }
+        self.archive_gaps(gaps);
+        added
     }
 
     /// Applies a member's acknowledgements. Returns `None` if there is nothing to persist.

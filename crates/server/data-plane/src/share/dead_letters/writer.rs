@@ -197,8 +197,8 @@ impl Writer {
                 })
                 .collect()
         };
-        // Find transaction markers: members acquire their offsets too, and may crash before
-        // reporting gaps.
+        // Find transaction markers: Apache Kafka and ottla 0.4 let members acquire them, so a
+        // stored state may have them as undeliverable.
         let markers = broker.append_queue.run_heavy(|| {
             let is_marker = |offset| match &remote {
                 Some(bytes) => Batches::new(bytes)

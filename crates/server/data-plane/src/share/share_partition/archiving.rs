@@ -3,7 +3,7 @@
 use ottla_coordinator::share::batches::StateBatch;
 
 use super::{SharePartition, ShareSettings, archive, state_batch};
-use crate::share::in_flight::{DeadLetterCause, RecordRange, RecordState};
+use crate::share::in_flight::{DeadLetterCause, RecordState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeadRecord {
@@ -65,23 +65,7 @@ impl SharePartition {
     /// Archives records below the log start offset, except any that may still be dead-lettered.
     pub(super) fn archive_before(&mut self, log_start_offset: i64) {
         let last_offset = log_start_offset - 1;
-        self.in_flight
-            .update(self.start_offset, last_offset, |_, run| {
-                if run.is_available() {
-                    archive(run);
-                }
-            });
-        if self.end_offset < last_offset {
-            let deleted = RecordRange {
-                last_offset,
-                state: RecordState::Archived,
-                delivery_count: 0,
-                lock: None,
-                transition: None,
-            };
-            self.in_flight.insert(self.end_offset + 1, deleted);
-            self.end_offset = last_offset;
-        }
-        self.advance_start_offset();
+        self.archive_gaps(&[(self.start_offset, last_offset)]);
+        self.skip_new_offsets(last_offset);
     }
 }

@@ -50,7 +50,7 @@ fn log(batches: &[(i64, i64)]) -> Vec<LogBatch> {
         .map(|&(base_offset, last_offset)| LogBatch {
             base_offset,
             last_offset,
-            aborted: false,
+            gaps: Vec::new(),
         })
         .collect()
 }
@@ -489,6 +489,46 @@ fn compacted_offsets_are_archived() {
 }
 
 #[test]
+fn a_gap_may_cover_all_released_records_of_a_full_window() {
+    let mut it = new_partition(0);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 199)]);
+    it.expire_locks(1000, &SETTINGS);
+    assert_eq!(
+        fetch(&mut it, 1000, "a", &LARGE_FETCH, &[(5000, 5001)]),
+        [(5000, 5001, 1)]
+    );
+    assert_eq!(it.start_offset(), 5000);
+}
+
+#[test]
+fn gaps_behind_an_acquired_record_form_one_run() {
+    let mut it = new_partition(0);
+    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 0)]);
+
+    let member_id = member("b");
+    for offset in (1..=1000).map(|number| number * 1_000_000) {
+        let params = AcquireParams {
+            member_id: &member_id,
+            mode: AcquireMode::RecordLimit,
+            batch_size: 1,
+            max_records: 1,
+            fetch_offset: it.next_fetch_offset(),
+        };
+        let marker = LogBatch {
+            base_offset: offset,
+            last_offset: offset,
+            gaps: vec![(offset, offset)],
+        };
+        assert_eq!(it.acquire(0, &SETTINGS, &params, &[marker]), []);
+    }
+    assert_eq!(it.in_flight.runs().count(), 2);
+    assert_eq!(it.delivery_complete_count(), 1_000_000_000);
+
+    accept(&mut it, 0, "a", 0, 0);
+    assert_eq!(it.start_offset(), 1_000_000_001);
+}
+
+#[test]
 fn records_deleted_by_retention_are_dropped_even_if_acquired() {
     let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
@@ -507,7 +547,7 @@ fn records_of_aborted_transactions_are_taken_out() {
     let mut it = new_partition(0);
     let member_id = member("a");
     let mut batches = log(&[(0, 4), (5, 9), (10, 10), (11, 14)]);
-    batches[1].aborted = true;
+    batches[1].gaps = vec![(5, 9)];
     let params = AcquireParams {
         member_id: &member_id,
         mode: AcquireMode::BatchOptimized,

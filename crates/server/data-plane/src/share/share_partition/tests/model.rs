@@ -1,6 +1,7 @@
 //! A model test with random event sequences of a share partition and its coordinator: fetches,
-//! acknowledgements, expired locks, failed and lost writes, dead letters, retention, and crashes
-//! after which only the coordinator's log is left. If a check fails, its message contains the seed.
+//! acknowledgements, expired locks, failed and lost writes, dead letters, retention, compaction,
+//! and crashes after which only the coordinator's log is left. If a check fails, its message
+//! contains the seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,6 +55,14 @@ fn key() -> SharePartitionKey {
         topic_id: Uuid::from_u128(1),
         partition: 0,
     }
+}
+
+fn records_of(batch: &LogBatch) -> impl Iterator<Item = i64> {
+    let is_in_gap = |offset: &i64| {
+        let mut gaps = batch.gaps.iter();
+        gaps.any(|&(first, last)| (first..=last).contains(offset))
+    };
+    (batch.base_offset..=batch.last_offset).filter(move |offset| !is_in_gap(offset))
 }
 
 fn new_shard() -> ShareShard {
@@ -141,37 +150,57 @@ impl Simulation {
         for _ in 0..=self.random.below(3) {
             // Occasionally simulate an offset gap left by compaction.
             if self.random.below(8) == 0 {
-                next += 1 + self.random.below(3) as i64;
+                let max_size = [3, 100, 10_000_000][self.random.below(3) as usize];
+                next += 1 + self.random.below(max_size) as i64;
             }
             let last_offset = next + self.random.below(8) as i64;
             let aborted = self.random.below(12) == 0;
             self.log.push(LogBatch {
                 base_offset: next,
                 last_offset,
-                aborted,
+                gaps: Vec::from_iter(aborted.then_some((next, last_offset))),
             });
             next = last_offset + 1;
         }
     }
 
+    /// Removes records and whole batches in any delivery state. The last batch always stays.
+    fn compact(&mut self) {
+        let end = self.log.last().map(|batch| batch.last_offset);
+        let kept_quarters = self.random.below(4);
+        let begin = self.random.below(self.log.len() as u64 + 1) as usize;
+        for batch in self.log.iter_mut().skip(begin).take(8) {
+            let kept: Vec<i64> = records_of(batch)
+                .filter(|_| self.random.below(4) < kept_quarters)
+                .collect();
+            batch.gaps = (batch.base_offset..=batch.last_offset)
+                .filter(|offset| !kept.contains(offset))
+                .map(|offset| (offset, offset))
+                .collect();
+        }
+
+        self.log.retain(|batch| {
+            let is_needed = records_of(batch).next().is_some() || Some(batch.last_offset) == end;
+            is_needed || self.random.below(2) == 0
+        });
+    }
+
     fn fetch(&mut self) {
         let name = MEMBERS[self.random.below(3) as usize];
+        if self.partition.next_fetch_offset() < self.log_start_offset {
+            self.partition
+                .advance_log_start_offset(&self.settings, self.log_start_offset);
+        }
         if !self.partition.can_acquire(&self.settings) {
             return;
         }
-        let mut fetch_offset = self.partition.next_fetch_offset();
-        if fetch_offset < self.log_start_offset {
-            self.partition
-                .advance_log_start_offset(&self.settings, self.log_start_offset);
-            fetch_offset = self.partition.next_fetch_offset();
-        }
+        let fetch_offset = self.partition.next_fetch_offset();
         let max_records = 1 + self.random.below(30) as i64;
-        let bound = self.partition.acquire_bound(fetch_offset, max_records);
         let mut batches: Vec<LogBatch> = self
             .log
             .iter()
-            .copied()
-            .filter(|batch| batch.last_offset >= fetch_offset && batch.base_offset < bound)
+            .filter(|batch| batch.last_offset >= fetch_offset)
+            .cloned()
             .collect();
         batches.truncate(1 + self.random.below(5) as usize);
         let mode = if self.random.below(2) == 0 {
@@ -191,6 +220,13 @@ impl Simulation {
         let acquired = self
             .partition
             .acquire(self.now_ms, &self.settings, &params, &batches);
+        assert!(
+            batches.is_empty()
+                || !acquired.is_empty()
+                || self.partition.next_fetch_offset() > fetch_offset,
+            "seed {}: no progress from {fetch_offset}",
+            self.seed
+        );
         let total: i64 = acquired
             .iter()
             .map(|it| it.last_offset - it.first_offset + 1)
@@ -207,9 +243,15 @@ impl Simulation {
             "seed {}",
             self.seed
         );
+        let records: BTreeSet<i64> = batches.iter().flat_map(records_of).collect();
         for it in acquired {
             self.delivery_count_is_bounded(it);
             for offset in it.first_offset..=it.last_offset {
+                assert!(
+                    records.contains(&offset),
+                    "seed {}: {offset} is no record",
+                    self.seed
+                );
                 self.accepted_records_are_never_delivered_again(offset);
                 self.assert_not_acquired(offset, name);
                 self.held
@@ -394,7 +436,7 @@ impl Simulation {
     }
 
     fn step(&mut self) {
-        match self.random.below(42) {
+        match self.random.below(44) {
             0..4 => self.produce(),
             4..16 => self.fetch(),
             16..26 => self.acknowledge(),
@@ -403,6 +445,7 @@ impl Simulation {
             37 => self.leave(),
             38 => self.retention(),
             39..41 => self.write_dead_letters(),
+            41..43 => self.compact(),
             _ => self.crash(),
         }
         self.start_offset_never_goes_back();
@@ -470,34 +513,29 @@ impl Simulation {
         self.highest_persisted_start_offset = persisted;
     }
 
-    /// Every record of the log between the start offset and the end offset has a state.
+    /// Every record below the fetch offset was delivered, and the runs cover the in-flight window.
     fn no_record_is_lost(&self) {
-        let covered: BTreeSet<i64> = self
-            .partition
-            .in_flight
-            .runs()
-            .flat_map(|(first, run)| first..=run.last_offset)
-            .collect();
-        let last = if self.partition.in_flight.is_empty() {
-            self.partition.start_offset() - 1
-        } else {
-            self.partition.end_offset()
-        };
-        let start = self.partition.start_offset().max(self.log_start_offset);
-        for batch in &self.log {
-            for offset in batch.base_offset.max(start)..=batch.last_offset.min(last) {
-                assert!(
-                    covered.contains(&offset),
-                    "seed {}: nobody knows of {offset}",
-                    self.seed
-                );
-            }
+        let fetch_offset = self.partition.next_fetch_offset();
+        let mut records = self.log.iter().flat_map(records_of);
+        let skipped =
+            records.find(|offset| *offset < fetch_offset && !self.delivered.contains(offset));
+        assert_eq!(skipped, None, "seed {}", self.seed);
+
+        let mut next_offset = self.partition.start_offset();
+        for (first, run) in self.partition.in_flight.runs() {
+            assert_eq!(first, next_offset, "seed {}", self.seed);
+            next_offset = run.last_offset + 1;
         }
+        assert_eq!(
+            next_offset,
+            self.partition.first_new_offset(),
+            "seed {}",
+            self.seed
+        );
     }
 
     /// Checks that every record is eventually delivered once members and writes stop failing.
     fn drain(&mut self) {
-        let first_kept = self.log_start_offset;
         for _ in 0..400 {
             self.now_ms += self.settings.lock_duration_ms;
             let states = self.partition.expire_locks(self.now_ms, &self.settings);
@@ -532,19 +570,7 @@ impl Simulation {
             self.seed,
             self.partition.start_offset()
         );
-        for batch in self
-            .log
-            .iter()
-            .filter(|batch| !batch.aborted && batch.base_offset >= first_kept)
-        {
-            for offset in batch.base_offset..=batch.last_offset {
-                assert!(
-                    self.delivered.contains(&offset),
-                    "seed {}: {offset} was never delivered",
-                    self.seed
-                );
-            }
-        }
+        self.no_record_is_lost();
     }
 }
 
