@@ -7,7 +7,7 @@ import re
 SHORT = frozenset(re.findall(r"\S+", """
     transactions-java group-consumer-confluent group-kafka-python killed-aiokafka group-kafkajs
     pair-kcat-to-ottla flights-none-ottla-to-ottla flights-zstd-ottla-to-apache flights-lz4-apache-to-ottla
-    differential swap-from-ottla-4.2 aged-short aged-read-kafkajs aged-read-librdkafka
+    differential swap-from-ottla-4.2 aged-short aged-read-kafkajs aged-read-librdkafka aged-share-librdkafka
     kill-9-lz4 full-metadata-disk exactly-once-on-ottla streams-few-kills
     sql-python-on-ottla sql-answers-few
     security-client-confluent security-kerberos-kcat msk-signatures-as-aws

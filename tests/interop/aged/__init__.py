@@ -1,23 +1,26 @@
 """Ages the same topics on ottla and on Apache Kafka, compares them, and reads them with each client.
 
-| Module       | Holds                                                          |
-|--------------|----------------------------------------------------------------|
-| `batches`    | Encodes and decodes record batches                             |
-| `wire`       | The few requests that the suite sends                          |
-| `history`    | The seeded writes, compactions, deletions and restarts         |
-| `comparison` | Compares the batches, producers, offsets by time and fetches   |
-| `readers`    | Runs the third-party consumers                                 |
+| Module          | Holds                                                          |
+|-----------------|----------------------------------------------------------------|
+| `batches`       | Encodes and decodes record batches                             |
+| `wire`          | The few requests that the suite sends                          |
+| `history`       | The seeded writes, compactions, deletions and restarts         |
+| `comparison`    | Compares the batches, producers, offsets by time and fetches   |
+| `readers`       | Runs the third-party consumers                                 |
+| `share_readers` | Runs the third-party share consumers                           |
 """
 
 import functools
 import os
 import time
+from collections.abc import Callable
 
 from harness import Apache, Ottla, Skip, Suite, made_once
 
 from .comparison import compare
 from .history import SETTINGS, History
 from .readers import READERS, check_reader
+from .share_readers import SHARE_READERS, check_share_reader
 
 SEED = int(os.environ.get("SEED", "1"))
 #: What happens to the broker between the writes and the compaction of each round.
@@ -68,13 +71,14 @@ def aged(suite: Suite) -> None:
 
     brokers = set()
 
-    def read(kind: type[Ottla], reader: str) -> None:
+    def read(kind: type[Ottla], reader: str, check: Callable[[Suite, str, History], None]) -> None:
         history = finished_history(suite, kind)
         brokers.add(history.broker)
-        check_reader(suite, reader, history)
+        check(suite, reader, history)
 
-    for reader in READERS:
-        suite.test(f"aged-read-{reader}", functools.partial(read, Ottla, reader))
-        suite.test(f"aged-by-earlier-read-{reader}", functools.partial(read, Earlier, reader))
+    for name, readers, check in (("read", READERS, check_reader), ("share", SHARE_READERS, check_share_reader)):
+        for reader in readers:
+            suite.test(f"aged-{name}-{reader}", functools.partial(read, Ottla, reader, check))
+            suite.test(f"aged-by-earlier-{name}-{reader}", functools.partial(read, Earlier, reader, check))
     for broker in brokers:
         broker.stop()

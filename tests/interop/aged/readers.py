@@ -61,9 +61,18 @@ def check_reader(suite: Suite, reader: str, history: History) -> None:
             positions.append(position)
             expected += [f"{position} {it.offset} {it.key.decode()} {(it.value or b'').decode()}" for it in records]
 
+    output = output_of(*command(suite, reader), history.broker.bootstrap, *positions)
+    expect_lines(output.splitlines(), expected)
+
+
+def output_of(*words: str) -> str:
+    """Runs a reader, and returns what it has printed even if it hangs."""
     try:
-        output = sh(*command(suite, reader), history.broker.bootstrap, *positions, timeout=TIMEOUT_SECONDS)
+        return sh(*words, timeout=TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired as timeout:
-        output = (timeout.stdout or b"").decode() + f"nothing more in {TIMEOUT_SECONDS} s"
-    for line, wanted in itertools.zip_longest(output.splitlines(), expected):
+        return (timeout.stdout or b"").decode() + f"nothing more in {TIMEOUT_SECONDS} s"
+
+
+def expect_lines(lines: list[str], expected: list[str]) -> None:
+    for line, wanted in itertools.zip_longest(lines, expected):
         assert line == wanted, f"expected {wanted!r}, but read {line!r}"
