@@ -2,6 +2,7 @@
 
 mod compaction;
 mod dead_letters;
+mod lost_writes;
 mod tiered;
 
 use std::path::Path;

@@ -11,7 +11,7 @@ mod logs;
 mod metadata_topic;
 mod ownership;
 mod reads;
-mod replicas;
+pub(crate) mod replicas;
 mod restore;
 mod serve_remote;
 mod switch_off;

@@ -10,7 +10,7 @@ pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
 /// A follower waits a fraction of this lag time for the store before copying from its leader.
 pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
-pub(super) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
+pub(crate) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
     let is_it =
         |found: Vec<i32>| found.len() == isr.len() && isr.iter().all(|id| found.contains(id));
     wait_until(format!("the ISR of {topic} is {isr:?}"), || {
@@ -28,7 +28,7 @@ fn await_offline(tiered: &TieredCluster, topic: &str, offline: &[i32]) {
     });
 }
 
-pub(super) fn reassign(tiered: &TieredCluster, replicas: &[i32]) {
+pub(crate) fn reassign(tiered: &TieredCluster, replicas: &[i32]) {
     let path = tiered.dir.path().join("plan.json");
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"replicas":{replicas:?}}}]}}"#))
         .expect("written");
@@ -38,7 +38,7 @@ pub(super) fn reassign(tiered: &TieredCluster, replicas: &[i32]) {
     ));
 }
 
-pub(super) fn stop(tiered: &mut TieredCluster, id: usize) {
+pub(crate) fn stop(tiered: &mut TieredCluster, id: usize) {
     assert_eq!(tiered.take(id).terminate(), Some(0));
 }
 

@@ -26,6 +26,8 @@
 //! epoch, so a leader may be fenced once when ottla takes over from Kafka.
 
 pub mod batches;
+#[doc(hidden)]
+pub mod log_epoch;
 mod offsets;
 pub mod records;
 
@@ -592,16 +594,8 @@ impl Shard for ShareShard {
     }
 
     fn load(&mut self, entry: LogEntry) {
-        let LogEntry::Record {
-            offset, key, value, ..
-        } = entry
-        else {
-            return;
-        };
-        match ShareRecord::decode(key, value) {
-            Ok(Some(record)) => self.replay(offset, record),
-            Ok(None) => tracing::debug!(offset, "skipping a record of an unknown type"),
-            Err(error) => tracing::warn!(offset, %error, "skipping a record that cannot be read"),
+        if let Some((offset, record, _)) = records::decode_entry(entry) {
+            self.replay(offset, record);
         }
     }
 

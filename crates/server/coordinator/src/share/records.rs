@@ -3,12 +3,15 @@
 //! tombstone. Source: `ShareCoordinatorRecordHelpers`, `ShareCoordinatorRecordSerde`.
 
 use bytes::Bytes;
-use ottla_wire::protocol::codec::{DecodeError, EncodeError, Message, Reader, Writer};
+use ottla_wire::protocol::codec::{
+    DecodeError, EncodeError, Message, Reader, TaggedFields, Writer,
+};
 use ottla_wire::protocol::messages::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
 
 use super::{ShareGroupOffset, SharePartitionKey};
+use crate::runtime::LogEntry;
 
 const SHARE_SNAPSHOT: i16 = 0;
 const SHARE_UPDATE: i16 = 1;
@@ -24,13 +27,26 @@ pub enum ShareRecord {
 }
 
 impl ShareRecord {
+    pub(super) fn key(&self) -> &SharePartitionKey {
+        let (ShareRecord::Snapshot(key, _) | ShareRecord::Update(key, _)) = self;
+        key
+    }
+
     /// Returns the record's key and value for the log.
     pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+        self.encode_with_fields(TaggedFields::default())
+    }
+
+    /// Like [`ShareRecord::encode`], with more tagged fields in the value.
+    pub(super) fn encode_with_fields(
+        &self,
+        fields: TaggedFields,
+    ) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
             ShareRecord::Snapshot(key, state) => {
                 let value = state
                     .as_ref()
-                    .map(|state| encode_with_prefix(0, &snapshot_value(state)))
+                    .map(|state| encode_with_prefix(0, &snapshot_value(state, fields)))
                     .transpose()?;
                 let SharePartitionKey {
                     group_id,
@@ -65,13 +81,24 @@ impl ShareRecord {
                         ..Default::default()
                     },
                 )?;
-                Ok((key, Some(encode_with_prefix(0, &update_value(state))?)))
+                Ok((
+                    key,
+                    Some(encode_with_prefix(0, &update_value(state, fields))?),
+                ))
             }
         }
     }
 
     /// Decodes a log record. Returns `None` for unknown types from newer Kafka versions.
     pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<ShareRecord>, DecodeError> {
+        let decoded = ShareRecord::decode_with_fields(key, value)?;
+        Ok(decoded.map(|(record, _)| record))
+    }
+
+    fn decode_with_fields(
+        key: Bytes,
+        value: Option<Bytes>,
+    ) -> Result<Option<(ShareRecord, TaggedFields)>, DecodeError> {
         let mut key = Reader::new(key);
         Ok(match key.i16()? {
             SHARE_SNAPSHOT => {
@@ -83,16 +110,17 @@ impl ShareRecord {
                 } = ShareSnapshotKey::decode(&mut key, 0)?;
                 let value = value
                     .map(decode_versioned::<ShareSnapshotValue>)
-                    .transpose()?
-                    .map(from_snapshot);
-                Some(ShareRecord::Snapshot(
-                    SharePartitionKey {
-                        group_id,
-                        topic_id,
-                        partition,
-                    },
-                    value,
-                ))
+                    .transpose()?;
+                let fields = value
+                    .as_ref()
+                    .map(|value| value.unknown_tagged_fields.clone());
+                let key = SharePartitionKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                };
+                let record = ShareRecord::Snapshot(key, value.map(from_snapshot));
+                Some((record, fields.unwrap_or_default()))
             }
             SHARE_UPDATE => {
                 let ShareUpdateKey {
@@ -108,18 +136,34 @@ impl ShareRecord {
                 else {
                     return Ok(None);
                 };
-                Some(ShareRecord::Update(
-                    SharePartitionKey {
-                        group_id,
-                        topic_id,
-                        partition,
-                    },
-                    from_update(value),
-                ))
+                let fields = value.unknown_tagged_fields.clone();
+                let key = SharePartitionKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                };
+                Some((ShareRecord::Update(key, from_update(value)), fields))
             }
             _ => None,
         })
     }
+}
+
+/// Returns the offset, the record and the unknown tagged fields of an entry that can be replayed.
+pub(super) fn decode_entry(entry: LogEntry) -> Option<(i64, ShareRecord, TaggedFields)> {
+    let LogEntry::Record {
+        offset, key, value, ..
+    } = entry
+    else {
+        return None;
+    };
+
+    match ShareRecord::decode_with_fields(key, value) {
+        Ok(Some((record, fields))) => return Some((offset, record, fields)),
+        Ok(None) => tracing::debug!(offset, "skipping a record of an unknown type"),
+        Err(error) => tracing::warn!(offset, %error, "skipping a record that cannot be read"),
+    }
+    None
 }
 
 fn encode_with_prefix<M: Message>(prefix: i16, message: &M) -> Result<Bytes, EncodeError> {
@@ -135,7 +179,7 @@ fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version)
 }
 
-fn snapshot_value(state: &ShareGroupOffset) -> ShareSnapshotValue {
+fn snapshot_value(state: &ShareGroupOffset, fields: TaggedFields) -> ShareSnapshotValue {
     ShareSnapshotValue {
         snapshot_epoch: state.snapshot_epoch,
         state_epoch: state.state_epoch,
@@ -145,18 +189,18 @@ fn snapshot_value(state: &ShareGroupOffset) -> ShareSnapshotValue {
         create_timestamp: state.create_timestamp,
         write_timestamp: state.write_timestamp,
         state_batches: state.state_batches.iter().map(Into::into).collect(),
-        ..Default::default()
+        unknown_tagged_fields: fields,
     }
 }
 
-fn update_value(state: &ShareGroupOffset) -> ShareUpdateValue {
+fn update_value(state: &ShareGroupOffset, fields: TaggedFields) -> ShareUpdateValue {
     ShareUpdateValue {
         snapshot_epoch: state.snapshot_epoch,
         leader_epoch: state.leader_epoch,
         start_offset: state.start_offset,
         delivery_complete_count: state.delivery_complete_count,
         state_batches: state.state_batches.iter().map(Into::into).collect(),
-        ..Default::default()
+        unknown_tagged_fields: fields,
     }
 }
 

@@ -13,7 +13,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_coordinator::runtime::{Effects, Runtime};
+use ottla_coordinator::runtime::{Effects, EffectsOf, Runtime};
+use ottla_coordinator::share::log_epoch::{LogEpochShard, with_log_epochs};
 use ottla_coordinator::share::{
     ReadState, ShareCoordinatorConfig, SharePartitionKey, ShareShard, ShareStateError,
     StateSummary, WriteState,
@@ -33,10 +34,10 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::log::CoordinatorLog;
 
-type ShareStateResult<T> = Result<(T, ottla_coordinator::share::Effects), ShareStateError>;
+type ShareStateResult<T> = Result<(T, EffectsOf<LogEpochShard>), ShareStateError>;
 
 pub struct ShareCoordinator {
-    runtime: Arc<Runtime<ShareShard, CoordinatorLog>>,
+    runtime: Arc<Runtime<LogEpochShard, CoordinatorLog>>,
     replicas: Arc<Replicas>,
     num_partitions: i32,
     writes: AtomicU64,
@@ -76,7 +77,7 @@ impl ShareCoordinator {
         };
         let write_timeout_ms =
             u64::try_from(config.long("share.coordinator.write.timeout.ms")).unwrap_or(0);
-        let new_shard = move |_| ShareShard::new(shard_config.clone());
+        let new_shard = move |_| LogEpochShard::new(ShareShard::new(shard_config.clone()));
         let coordinator = Arc::new(ShareCoordinator {
             runtime: Arc::new(Runtime::new(log, clock, write_timeout_ms, new_shard)),
             replicas,
@@ -121,11 +122,13 @@ impl ShareCoordinator {
     }
 
     pub(super) fn has_topic_partition(&self, key: &SharePartitionKey) -> bool {
-        self.replicas
-            .image()
-            .topics
-            .topic_by_id(key.topic_id)
-            .is_some_and(|topic| topic.partition(key.partition).is_some())
+        self.leader_epoch_of(key).is_some()
+    }
+
+    fn leader_epoch_of(&self, key: &SharePartitionKey) -> Option<i32> {
+        let image = self.replicas.image();
+        let topic = image.topics.topic_by_id(key.topic_id)?;
+        Some(topic.partition(key.partition)?.leader_epoch)
     }
 
     /// Runs a write operation on a shard. `what` names it in error messages.
@@ -133,7 +136,7 @@ impl ShareCoordinator {
         &self,
         key: SharePartitionKey,
         what: &str,
-        operation: impl FnOnce(&mut ShareShard, Now, SharePartitionKey, bool) -> ShareStateResult<T>
+        operation: impl FnOnce(&mut LogEpochShard, Now, SharePartitionKey, bool) -> ShareStateResult<T>
         + Send
         + 'static,
     ) -> Result<T, ShareStateError> {
@@ -157,36 +160,41 @@ impl ShareCoordinator {
         state_epoch: i32,
         start_offset: i64,
     ) -> Result<(), ShareStateError> {
-        let operation = move |shard: &mut ShareShard, now, key, exists| {
+        let log_epoch = self.leader_epoch_of(&key);
+        let operation = move |shard: &mut LogEpochShard, now, key, exists| {
             shard
+                .states
                 .initialize_and_fence(now, key, state_epoch, start_offset, exists)
-                .map(|effects| ((), effects))
+                .map(|effects| ((), with_log_epochs(effects, |_| log_epoch)))
         };
         self.write(key, "initialize", operation).await
     }
 
-    /// See [`ShareShard::read_state`].
+    /// See [`ShareShard::read_state`]. Also returns the log epoch.
     pub async fn read(
         &self,
         key: SharePartitionKey,
         leader_epoch: i32,
-    ) -> Result<ReadState, ShareStateError> {
+    ) -> Result<(ReadState, Option<i32>), ShareStateError> {
         self.write(key, "read", move |shard, now, key, exists| {
-            shard.read_state(now, key, leader_epoch, exists)
+            let log_epoch = shard.log_epoch(&key);
+            let (state, effects) = shard.states.read_state(now, key, leader_epoch, exists)?;
+            Ok(((state, log_epoch), shard.keep_log_epochs(effects)))
         })
         .await
     }
 
-    /// See [`ShareShard::write_state`].
+    /// See [`LogEpochShard::write_state`].
     pub async fn write_state(
         &self,
         key: SharePartitionKey,
         write: WriteState,
+        log_epoch: Option<i32>,
     ) -> Result<(), ShareStateError> {
         self.writes.fetch_add(1, Ordering::Relaxed);
-        let operation = move |shard: &mut ShareShard, now, key, exists| {
+        let operation = move |shard: &mut LogEpochShard, now, key, exists| {
             shard
-                .write_state(now, key, write, exists)
+                .write_state(now, key, write, log_epoch, exists)
                 .map(|effects| ((), effects))
         };
         self.write(key, "write", operation).await
@@ -194,8 +202,9 @@ impl ShareCoordinator {
 
     /// See [`ShareShard::delete_state`].
     pub async fn delete(&self, key: SharePartitionKey) -> Result<(), ShareStateError> {
-        let operation = move |shard: &mut ShareShard, _, key, exists| {
-            shard.delete_state(key, exists).map(|effects| ((), effects))
+        let operation = move |shard: &mut LogEpochShard, _, key, exists| {
+            let effects = shard.states.delete_state(key, exists)?;
+            Ok(((), shard.keep_log_epochs(effects)))
         };
         self.write(key, "delete", operation).await
     }
@@ -207,7 +216,7 @@ impl ShareCoordinator {
     ) -> Result<StateSummary, ShareStateError> {
         let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
         let summary = self.runtime.read_committed(partition, move |view| {
-            Some(view.committed.read_state_summary(&key, topic_exists))
+            Some(view.committed.states.read_state_summary(&key, topic_exists))
         });
         summary
             .await
@@ -220,8 +229,11 @@ impl ShareCoordinator {
         for partition in self.runtime.partitions() {
             let (runtime, topic_ids) = (Arc::clone(&self.runtime), Arc::clone(&topic_ids));
             self.tasks.spawn(boxed(async move {
-                let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&topic_ids)))).await;
-                if let Err(error) = forgotten {
+                let forgotten = runtime.write(partition, move |shard, _| {
+                    let effects = shard.states.on_topics_deleted(&topic_ids);
+                    Ok(((), shard.keep_log_epochs(effects)))
+                });
+                if let Err(error) = forgotten.await {
                     tracing::warn!(partition, %error, "could not delete the share group states of deleted topics");
                 }
             }));
@@ -244,7 +256,7 @@ impl ShareCoordinator {
         for partition in self.runtime.partitions() {
             let Ok(Some(offset)) = self
                 .runtime
-                .read(partition, ShareShard::last_redundant_offset)
+                .read(partition, |shard| shard.states.last_redundant_offset())
                 .await
             else {
                 continue;

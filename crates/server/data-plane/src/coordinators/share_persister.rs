@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::share::{
-    ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState,
+    ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState, log_epoch,
 };
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Backoff;
@@ -15,12 +15,13 @@ use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, ShareGroupDescribeRequest, WriteShareGroupStateRequest,
     delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
     read_share_group_state_request as read, read_share_group_state_summary_request as summary,
     write_share_group_state_request as write,
 };
 
+use super::group::GroupCoordinator;
 use super::share::ShareCoordinator;
 use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
@@ -30,6 +31,7 @@ const MAX_ATTEMPTS: u32 = 9;
 
 pub struct SharePersister {
     coordinator: Arc<ShareCoordinator>,
+    groups: Arc<GroupCoordinator>,
     brokers: Arc<InterBrokerClient>,
 }
 
@@ -48,10 +50,12 @@ macro_rules! result_of {
 impl SharePersister {
     pub fn new(
         coordinator: Arc<ShareCoordinator>,
+        groups: Arc<GroupCoordinator>,
         brokers: Arc<InterBrokerClient>,
     ) -> Arc<SharePersister> {
         Arc::new(SharePersister {
             coordinator,
+            groups,
             brokers,
         })
     }
@@ -98,12 +102,12 @@ impl SharePersister {
         self.check(key, result.error_code, result.error_message)
     }
 
-    /// Reads a share partition's state, and fences leaders with an epoch below `leader_epoch`.
+    /// Reads a state and its log epoch, and fences leaders with an epoch below `leader_epoch`.
     pub(crate) async fn read(
         &self,
         key: &SharePartitionKey,
         leader_epoch: i32,
-    ) -> Result<ReadState, ShareStateError> {
+    ) -> Result<(ReadState, Option<i32>), ShareStateError> {
         with_retries(|| self.try_read(key, leader_epoch)).await
     }
 
@@ -111,14 +115,14 @@ impl SharePersister {
         &self,
         key: &SharePartitionKey,
         leader_epoch: i32,
-    ) -> Result<ReadState, ShareStateError> {
+    ) -> Result<(ReadState, Option<i32>), ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read(key.clone(), leader_epoch).await;
         };
         let partition = read::PartitionData {
             partition: key.partition,
             leader_epoch,
-            ..Default::default()
+            unknown_tagged_fields: log_epoch::to_fields(Some(leader_epoch)),
         };
         let topic = read::ReadStateData {
             topic_id: key.topic_id,
@@ -132,30 +136,33 @@ impl SharePersister {
         };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)?;
-        Ok(ReadState {
+        let state = ReadState {
             state_epoch: result.state_epoch,
             start_offset: result.start_offset,
             state_batches: result.state_batches.iter().map(Into::into).collect(),
-        })
+        };
+        Ok((state, log_epoch::from_fields(&result.unknown_tagged_fields)))
     }
 
     pub(crate) async fn write(
         &self,
         key: &SharePartitionKey,
         state: &WriteState,
+        log_epoch: Option<i32>,
     ) -> Result<(), ShareStateError> {
-        with_retries(|| self.try_write(key, state)).await
+        with_retries(|| self.try_write(key, state, log_epoch)).await
     }
 
     async fn try_write(
         &self,
         key: &SharePartitionKey,
         state: &WriteState,
+        log_epoch: Option<i32>,
     ) -> Result<(), ShareStateError> {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self
                 .coordinator
-                .write_state(key.clone(), state.clone())
+                .write_state(key.clone(), state.clone(), log_epoch)
                 .await;
         };
         let partition = write::PartitionData {
@@ -165,7 +172,7 @@ impl SharePersister {
             start_offset: state.start_offset,
             delivery_complete_count: state.delivery_complete_count,
             state_batches: state.state_batches.iter().map(Into::into).collect(),
-            ..Default::default()
+            unknown_tagged_fields: log_epoch::to_fields(log_epoch),
         };
         let topic = write::WriteStateData {
             topic_id: key.topic_id,
@@ -246,6 +253,31 @@ impl SharePersister {
             start_offset: result.start_offset,
             delivery_complete_count: result.delivery_complete_count,
         })
+    }
+
+    /// Returns whether the group coordinator confirms that a member is assigned the partition.
+    pub(crate) async fn is_assigned(&self, key: &SharePartitionKey) -> bool {
+        let group_ids = vec![key.group_id.clone()];
+        let partition = self.groups.partition_for(&key.group_id);
+        let groups = match self.brokers.leader(topic_name::CONSUMER_OFFSETS, partition) {
+            Some(LeaderLocation::ThisBroker) => self.groups.describe_share_groups(group_ids).await,
+            Some(LeaderLocation::Other(broker)) => {
+                let request = ShareGroupDescribeRequest {
+                    group_ids,
+                    ..Default::default()
+                };
+                self.call(broker, &request).await.unwrap_or_default().groups
+            }
+            None => return false,
+        };
+
+        groups
+            .iter()
+            .flat_map(|group| &group.members)
+            .flat_map(|member| &member.assignment.topic_partitions)
+            .any(|topic| {
+                topic.topic_id == key.topic_id && topic.partitions.contains(&key.partition)
+            })
     }
 
     fn coordinator_of(&self, key: &SharePartitionKey) -> Result<LeaderLocation, ShareStateError> {

@@ -9,6 +9,7 @@
 //! - [`sessions`] remembers which partitions a member reads.
 //! - [`fetch`] handles a ShareFetch, which may wait for records.
 //! - [`dead_letters`] writes undeliverable records to the queue of their group.
+//! - [`lost_writes`] repairs a state after a log has lost its tail.
 //! - This module loads share partitions, writes their changes in order, and releases records whose
 //!   locks have expired.
 //!
@@ -24,6 +25,7 @@ mod fetch;
 pub mod groups;
 mod in_flight;
 mod log_batches;
+mod lost_writes;
 mod offset_reset;
 mod resets;
 mod sessions;
@@ -611,12 +613,13 @@ async fn restore(
     loaded: &LoadedShare,
 ) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
-    let read = shares.persister.read(&loaded.key, leader_epoch).await?;
+    let (read, log_epoch) =
+        lost_writes::read_and_repair(&shares.persister, loaded, leader_epoch).await?;
     loaded.lock().persisted = resets::PersistedState::read(&read);
     let reset =
         (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = match reset {
-        Some(reset) => initial_offset(shares, loaded, reset).await?,
+        Some(reset) => initial_offset(shares, loaded, reset, log_epoch).await?,
         None => read.start_offset,
     };
     let partition = SharePartition::new(leader_epoch, start_offset, &read).map_err(|problem| {
@@ -654,11 +657,18 @@ async fn initial_offset(
     shares: &SharePartitions,
     loaded: &LoadedShare,
     reset: OffsetReset,
+    log_epoch: Option<i32>,
 ) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
     match reset {
         OffsetReset::Earliest => Ok(log.log_start_offset()),
-        OffsetReset::Latest => Ok(log.high_watermark()),
+        OffsetReset::Latest => {
+            // An earlier leader may have chosen a start offset that a power cut has lost, so the
+            // group gets all records of the epochs that began after it had subscribed.
+            let epoch_end = log_epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));
+            let latest = epoch_end.map_or(i64::MAX, |(_, end_offset)| end_offset);
+            Ok(latest.min(log.high_watermark()))
+        }
         OffsetReset::ByDuration(duration_ms) => {
             let timestamp = shares.clock.now_ms().saturating_sub(duration_ms).max(0);
             let found = match shares.remote_reads.as_ref().filter(|_| log.is_tiered()) {

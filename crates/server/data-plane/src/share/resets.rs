@@ -50,9 +50,22 @@ impl SharePartitions {
         loaded: &LoadedShare,
         state: &WriteState,
     ) -> Result<(), ShareStateError> {
+        // The epoch may have risen since the load, without a change of leader.
+        let log = loaded.partition.leader_log(-1);
+        let log_epoch = log
+            .map_err(|_| ErrorCode::FencedLeaderEpoch)?
+            .latest_epoch();
+
         let start_offset = state.start_offset;
         loaded.lock().persisted.sent_start_offset = start_offset;
-        self.persister.write(&loaded.key, state).await?;
+        match self.persister.write(&loaded.key, state, log_epoch).await {
+            // The state was deleted or lost. The next load finds out which.
+            Err(error) if error.code == ErrorCode::InvalidRequest => {
+                return Err(ErrorCode::FencedStateEpoch.into());
+            }
+            written => written?,
+        }
+
         loaded.lock().persisted = PersistedState {
             start_offset,
             has_completed: state.delivery_complete_count > 0,

@@ -1,11 +1,12 @@
 //! ReadShareGroupState, version 0: returns share partition state to a new partition leader. Source:
 //! `KafkaApis.handleReadShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Sent by brokers to the share coordinator. Empty requests get an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response. The response has
+//! the log epoch only if the request has that tagged field too.
 
 use std::sync::Arc;
 
-use ottla_coordinator::share::SharePartitionKey;
+use ottla_coordinator::share::{SharePartitionKey, log_epoch};
 use ottla_data_plane::context::Broker;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
@@ -37,12 +38,16 @@ pub(crate) async fn handle(
                 partition: it.partition,
             };
             let partition = it.partition;
+            let wants_log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields).is_some();
             match broker.share_coordinator.read(key, it.leader_epoch).await {
-                Ok(read) => PartitionResult {
+                Ok((read, log_epoch)) => PartitionResult {
                     partition,
                     state_epoch: read.state_epoch,
                     start_offset: read.start_offset,
                     state_batches: read.state_batches.iter().map(Into::into).collect(),
+                    unknown_tagged_fields: log_epoch::to_fields(
+                        log_epoch.filter(|_| wants_log_epoch),
+                    ),
                     ..Default::default()
                 },
                 Err(error) => PartitionResult {

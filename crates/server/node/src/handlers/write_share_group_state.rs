@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::share::{SharePartitionKey, WriteState};
+use ottla_coordinator::share::{SharePartitionKey, WriteState, log_epoch};
 use ottla_data_plane::context::Broker;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
@@ -45,7 +45,12 @@ pub(crate) async fn handle(
                 delivery_complete_count: it.delivery_complete_count,
                 state_batches: it.state_batches.iter().map(Into::into).collect(),
             };
-            match broker.share_coordinator.write_state(key, write).await {
+            let log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields);
+            match broker
+                .share_coordinator
+                .write_state(key, write, log_epoch)
+                .await
+            {
                 Ok(()) => PartitionResult {
                     partition,
                     ..Default::default()

@@ -152,8 +152,11 @@ impl BrokerParts {
         ));
         let share_coordinator =
             ShareCoordinator::new(&config, Arc::clone(clock), Arc::clone(&replicas));
-        let share_persister =
-            SharePersister::new(Arc::clone(&share_coordinator), Arc::clone(&inter_broker));
+        let share_persister = SharePersister::new(
+            Arc::clone(&share_coordinator),
+            Arc::clone(&groups),
+            Arc::clone(&inter_broker),
+        );
         let remote_reads = tier
             .clone()
             .map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));

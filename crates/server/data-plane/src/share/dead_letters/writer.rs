@@ -134,7 +134,7 @@ impl Writer {
         if differs || !is_abandoned {
             return Ok(differs);
         }
-        let stored = self
+        let (stored, _) = self
             .broker
             .share_persister
             .read(&loaded.key, own.leader_epoch)
