@@ -292,6 +292,62 @@ fn a_group_that_lost_its_first_start_offset_gets_the_new_records() {
     assert_eq!(node.consume_to(4), [3, 4]);
 }
 
+#[test]
+fn a_group_that_its_coordinator_has_lost_keeps_its_progress() {
+    // A reset raises the state epoch above the epoch with which the group begins again.
+    for resets in [false, true] {
+        let node = Node::new("latest");
+        node.join_and_start().leave();
+        if resets {
+            node.reset_to(0);
+        }
+        node.produce(0..3);
+        node.consume_to(2);
+
+        let node = node.restart_without(&[(GROUPS, 0)]);
+        node.produce(3..5);
+        assert_eq!(node.consume_to(4), [3, 4]);
+    }
+}
+
+#[test]
+fn offsets_can_be_reset_after_the_group_epoch_has_gone_back() {
+    let node = Node::new("latest");
+    node.join_and_start().leave();
+    let groups_end = node.end_offset(GROUPS);
+    node.produce(0..3);
+    node.consume_to(2);
+    node.reset_to(3);
+
+    let node = node.restart_without(&[(GROUPS, groups_end)]);
+    node.reset_to(1);
+    assert_eq!(node.consume_to(2), [1, 2]);
+}
+
+#[test]
+fn an_unfinished_deletion_of_offsets_keeps_no_progress() {
+    let node = Node::new("earliest");
+    node.produce(0..3);
+    node.consume_to(2);
+    let groups_end = node.end_offset(GROUPS);
+    let states_end = node.end_offset(STATES);
+
+    let topic = DeleteShareGroupOffsetsRequestTopic {
+        topic_name: "t".to_owned(),
+        ..Default::default()
+    };
+    let delete = DeleteShareGroupOffsetsRequest {
+        group_id: GROUP.to_owned(),
+        topics: vec![topic],
+        ..Default::default()
+    };
+    assert_eq!(node.broker.connect().errors(&delete, 0), []);
+
+    // Only the record that begins the deletion is left.
+    let node = node.restart_without(&[(GROUPS, groups_end + 1), (STATES, states_end)]);
+    assert_eq!(node.consume_to(2), [0, 1, 2]);
+}
+
 /// Starts a cluster in which broker 1 leads `t`, and broker 2 has the coordinators.
 fn start_two_brokers() -> TieredCluster {
     let cluster = TieredCluster::start(2, &["group.share.assignment.interval.ms=0"]);

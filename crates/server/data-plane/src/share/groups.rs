@@ -9,7 +9,7 @@ use ottla_coordinator::group::modern::TopicPartitions;
 use ottla_coordinator::group::share::{OffsetDeletion, StateDeletion, StateInitialization};
 use ottla_coordinator::group::{GroupError, validate_share_group_heartbeat};
 use ottla_coordinator::runtime::Effects;
-use ottla_coordinator::share::{SharePartitionKey, ShareStateError};
+use ottla_coordinator::share::{SharePartitionKey, ShareStateError, UNINITIALIZED_START_OFFSET};
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::boxed;
@@ -27,8 +27,16 @@ use ottla_wire::protocol::messages::{
 use crate::context::Broker;
 use crate::coordinators::auto_topic_creation;
 use crate::coordinators::group::{GroupCoordinator, client_context};
+use crate::coordinators::share_persister::SharePersister;
 
 type StateErrors = BTreeMap<(Uuid, i32), ShareStateError>;
+
+/// The states that a heartbeat wants to exist.
+pub struct WantedStates {
+    initialization: StateInitialization,
+    /// The topics whose old states may be left from an unfinished deletion.
+    deleting: BTreeSet<Uuid>,
+}
 
 fn group_error(error: ErrorCode) -> GroupError {
     GroupError::new(error, error.message())
@@ -40,7 +48,7 @@ impl GroupCoordinator {
         &self,
         ctx: &RequestContext,
         request: ShareGroupHeartbeatRequest,
-    ) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
+    ) -> (ShareGroupHeartbeatResponse, Option<WantedStates>) {
         let failed = |error: GroupError| ShareGroupHeartbeatResponse {
             error_code: error.error.code(),
             error_message: Some(error.message),
@@ -54,7 +62,17 @@ impl GroupCoordinator {
         let beat = self
             .runtime
             .write(partition, move |shard, now| {
-                Ok(shard.share_group_heartbeat(now, &client, request))
+                let group = shard.share_group(&request.group_id).ok();
+                let states = group.and_then(|group| group.state_partitions());
+                let deleting = states.map(|states| states.deleting.clone());
+
+                let ((response, initialization), effects) =
+                    shard.share_group_heartbeat(now, &client, request);
+                let wanted = initialization.map(|initialization| WantedStates {
+                    initialization,
+                    deleting: deleting.unwrap_or_default(),
+                });
+                Ok(((response, wanted), effects))
             })
             .await;
         beat.unwrap_or_else(|error| (failed(group_error(error)), None))
@@ -185,7 +203,12 @@ impl GroupCoordinator {
 }
 
 /// Initializes share partition states, creating the state topic if necessary. Returns the errors.
-async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) -> StateErrors {
+/// `replaces` tells whether a topic's existing states are overwritten.
+async fn initialize(
+    broker: &Arc<Broker>,
+    initialization: &StateInitialization,
+    replaces: &(dyn Fn(Uuid) -> bool + Sync),
+) -> StateErrors {
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create_topics(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
@@ -197,16 +220,40 @@ async fn initialize(broker: &Arc<Broker>, initialization: &StateInitialization) 
                 topic_id,
                 partition,
             };
-            let error = broker
-                .share_persister
-                .initialize(&key, initialization.state_epoch, start_offset)
-                .await
-                .err()?;
+            let initialized = initialize_state(
+                &broker.share_persister,
+                &key,
+                initialization.state_epoch,
+                start_offset,
+                replaces(topic_id),
+            );
+            let error = initialized.await.err()?;
             tracing::warn!("the share group state of {key} could not be initialized: {error}");
             Some(((topic_id, partition), error))
         },
     );
     errors.await.into_iter().flatten().collect()
+}
+
+/// Initializes one state, which may be newer than the group if `__consumer_offsets` has lost its
+/// tail.
+///
+/// Differs: Kafka then discards the progress, or is fenced until the group epoch has caught up.
+async fn initialize_state(
+    persister: &SharePersister,
+    key: &SharePartitionKey,
+    group_epoch: i32,
+    start_offset: i64,
+    replaces: bool,
+) -> Result<(), ShareStateError> {
+    let stored = persister.read_summary(key).await?;
+    let exists = stored.state_epoch > 0 || stored.start_offset != UNINITIALIZED_START_OFFSET;
+    if exists && !replaces {
+        return Ok(());
+    }
+
+    let state_epoch = group_epoch.max(stored.state_epoch);
+    persister.initialize(key, state_epoch, start_offset).await
 }
 
 /// Deletes share partition states. Returns an error for each topic that was not fully deleted.
@@ -235,10 +282,12 @@ async fn delete_states(
 }
 
 /// Initializes states without blocking the heartbeat. Later heartbeats carry the result.
-pub fn initialize_in_background(broker: &Arc<Broker>, initialization: StateInitialization) {
+pub fn initialize_in_background(broker: &Arc<Broker>, wanted: WantedStates) {
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {
-        let errors = initialize(&broker, &initialization).await;
+        let initialization = wanted.initialization;
+        let replaces = |topic_id| wanted.deleting.contains(&topic_id);
+        let errors = initialize(&broker, &initialization, &replaces).await;
         let partitions = initialization.topic_partitions();
         let group_id = initialization.group_id;
         if let Err(error) = broker
@@ -260,7 +309,7 @@ pub async fn alter_offsets(
         return Err(group_error(ErrorCode::InvalidGroupId));
     }
     let (mut topics, initialization) = broker.groups.alter_share_group_offsets(request).await?;
-    let errors = initialize(broker, &initialization).await;
+    let errors = initialize(broker, &initialization, &|_| true).await;
     if errors.is_empty() {
         let partitions = initialization.topic_partitions();
         broker
