@@ -348,6 +348,38 @@ fn an_unfinished_deletion_of_offsets_keeps_no_progress() {
     assert_eq!(node.consume_to(2), [0, 1, 2]);
 }
 
+#[test]
+fn snapshots_are_synced_before_older_records_are_pruned() {
+    let (_keep, dir) = data_dir();
+    let dir_text = dir.display().to_string();
+    let mut options = vec!["--data", &dir_text];
+    for setting in [
+        "group.share.assignment.interval.ms=0",
+        "share.coordinator.state.topic.num.partitions=1",
+        "share.coordinator.snapshot.update.records.per.snapshot=0",
+        "share.coordinator.state.topic.prune.interval.ms=100",
+        "log.initial.task.delay.ms=0",
+        "log.flush.offset.checkpoint.interval.ms=100",
+    ] {
+        options.extend(["--override", setting]);
+    }
+    let broker = Broker::start_with(&options);
+    create_topic_and_group(&broker, 1);
+    assert_eq!(accept_to(&mut Member::join(&broker, "a"), 0), [0]);
+
+    let checkpoint = |name: &str| -> Option<i64> {
+        let text = std::fs::read_to_string(dir.join(name)).ok()?;
+        let line = text.lines().find(|line| line.starts_with(STATES))?;
+        line.rsplit(' ').next()?.parse().ok()
+    };
+    let log_start_offset = eventually("the log is pruned", || {
+        checkpoint("log-start-offset-checkpoint").filter(|&offset| offset > 0)
+    });
+    wait_until("the first snapshot is synced", || {
+        checkpoint("recovery-point-offset-checkpoint") > Some(log_start_offset)
+    });
+}
+
 /// Starts a cluster in which broker 1 leads `t`, and broker 2 has the coordinators.
 fn start_two_brokers() -> TieredCluster {
     let cluster = TieredCluster::start(2, &["group.share.assignment.interval.ms=0"]);

@@ -24,7 +24,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_replication::replicas::Replicas;
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
@@ -264,10 +264,7 @@ impl ShareCoordinator {
             if pruned.get(&partition) == Some(&offset) {
                 continue;
             }
-            let log = self
-                .replicas
-                .partition(topic_name::SHARE_GROUP_STATE, partition);
-            match log.and_then(|log| log.delete_records(offset)) {
+            match self.delete_before(partition, offset).await {
                 Ok(_) => {
                     self.pruned.lock().insert(partition, offset);
                 }
@@ -275,6 +272,20 @@ impl ShareCoordinator {
                     tracing::warn!(partition, offset, %error, "the share group state could not be pruned")
                 }
             }
+        }
+    }
+
+    /// Syncs the log first. The new log start offset is durable within a second, so a power cut
+    /// could otherwise take the snapshots after it, and leave no state at all.
+    async fn delete_before(&self, partition: i32, offset: i64) -> Result<i64, ErrorCode> {
+        let partition = self
+            .replicas
+            .partition(topic_name::SHARE_GROUP_STATE, partition)?;
+        let log = partition.leader_log(-1)?;
+
+        match spawn_blocking(move || log.flush()).await {
+            Ok(Ok(())) => partition.delete_records(offset),
+            _ => Err(ErrorCode::KafkaStorageError),
         }
     }
 }
