@@ -24,7 +24,7 @@ use ottla_wire::protocol::messages::{ListTransactionsRequest, ListTransactionsRe
 
 use crate::inter_broker::InterBrokerClient;
 
-const LOOKUP_TAG: u32 = 10_070;
+const LOOKUP_TAG: u32 = 10_080;
 /// Short, because a producer's request may be waiting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
