@@ -708,6 +708,7 @@ impl<'a> World<'a> {
         }
         match operation {
             FileOperation::SyncAll => self.checker.record_coverage("syncs of a whole file system"),
+            FileOperation::Writeback => self.checker.record_coverage("background writebacks"),
             FileOperation::Rename if has_suffix("-delete") => {
                 let disks = machine.disks.iter().map(|&disk| &self.kernel.disks[disk]);
                 let failed: Vec<_> = disks

@@ -1,12 +1,12 @@
 //! A disk that can lose its power, fill up, turn read-only, fail, hang and have bad blocks.
 //!
 //! The files are real. The disk also tracks what was synced: each directory's entries, and the old
-//! content of each file changed since. A power cut keeps a random part of the unsynced data: all,
-//! none, a prefix or some sectors of a file's changes, and any directory changes, as long as those
-//! to the same name stay in order.
+//! content of each file changed since. A power cut keeps a random part of the unsynced data: the
+//! content that `power_cut` chooses, and any directory changes, as long as those to the same name
+//! stay in order.
 //!
-//! Invariant: only synced content under synced directory entries is guaranteed to survive. There is
-//! no background writeback.
+//! Invariant: only synced content under synced directory entries is guaranteed to survive. Content
+//! that was only written back usually does.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,8 +20,8 @@ use std::rc::Rc;
 
 use ottla_wire::common::random::Random;
 
-/// The size of an atomic disk write, in bytes.
-const SECTOR_BYTES: usize = 512;
+use super::power_cut::{ContentLoss, Unsynced};
+
 /// The granularity of read errors.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
@@ -67,7 +67,7 @@ enum Content {
     /// unlinked files alive without using up file descriptors.
     File {
         real: PathBuf,
-        synced: Option<Vec<u8>>,
+        unsynced: Option<Unsynced>,
     },
 }
 
@@ -154,7 +154,10 @@ impl Disk {
             false => {
                 let real = self.hard_links().join(self.nodes.len().to_string());
                 fs::hard_link(path, &real)?;
-                Content::File { real, synced: None }
+                Content::File {
+                    real,
+                    unsynced: None,
+                }
             }
         };
         self.nodes.push(Node {
@@ -201,12 +204,33 @@ impl Disk {
         let at = self.tick();
         let node = &mut self.nodes[inode];
         (node.written_at, node.modified_ns) = (at, now_ns);
-        if let Content::File {
-            real,
-            synced: synced @ None,
-        } = &mut node.content
-        {
-            *synced = Some(fs::read(real)?);
+        let Content::File { real, unsynced } = &mut node.content else {
+            return Ok(());
+        };
+
+        let unsynced = match unsynced {
+            Some(unsynced) => unsynced,
+            None => unsynced.insert(Unsynced {
+                synced: fs::read(&real)?,
+                ..Default::default()
+            }),
+        };
+        unsynced.sizes.push(fs::metadata(real)?.len() as usize);
+        Ok(())
+    }
+
+    fn unsynced_content(&mut self, inode: Inode) -> Option<&mut Unsynced> {
+        match &mut self.nodes[inode].content {
+            Content::File { unsynced, .. } => unsynced.as_mut(),
+            Content::Directory(_) => None,
+        }
+    }
+
+    /// Notes that a file's bytes below `end` have left the page cache, without being synced.
+    pub(super) fn write_back(&mut self, inode: Inode, end: u64) -> io::Result<()> {
+        let end = end.min(self.real_file(inode)?.metadata()?.len());
+        if let Some(unsynced) = self.unsynced_content(inode) {
+            unsynced.written_back = unsynced.written_back.max(end as usize);
         }
         Ok(())
     }
@@ -214,10 +238,10 @@ impl Disk {
     /// Silently overwrites the start of a file, in both its synced and unsynced content.
     pub(crate) fn overwrite(&mut self, path: &Path, beginning: &[u8]) -> io::Result<()> {
         match self.inode(path).map(|inode| &mut self.nodes[inode].content) {
-            Some(Content::File { real, synced }) => {
-                synced
+            Some(Content::File { real, unsynced }) => {
+                unsynced
                     .iter_mut()
-                    .flatten()
+                    .flat_map(|unsynced| &mut unsynced.synced)
                     .zip(beginning)
                     .for_each(|(byte, new)| *byte = *new);
                 File::options()
@@ -266,6 +290,9 @@ impl Disk {
         self.bad_blocks_of(inode)
             .filter(|block| block.position >= len)
             .for_each(|block| block.clear());
+        if let Some(unsynced) = self.unsynced_content(inode) {
+            unsynced.written_back = unsynced.written_back.min(len as usize);
+        }
         self.before_write(inode, now_ns)
     }
 
@@ -288,9 +315,9 @@ impl Disk {
                 Content::Directory(_) => nodes.push((inode, None)),
                 Content::File {
                     real,
-                    synced: Some(_),
+                    unsynced: Some(_),
                 } => nodes.push((inode, Some(fs::read(real)?))),
-                Content::File { synced: None, .. } => {}
+                Content::File { unsynced: None, .. } => {}
             }
         }
         Ok(PendingSync {
@@ -305,9 +332,14 @@ impl Disk {
             let node = &mut self.nodes[inode];
             match &mut node.content {
                 Content::Directory(_) => directories.extend([inode]),
-                Content::File { synced, .. } if node.synced_at < sync.at => {
+                Content::File { unsynced, .. } if node.synced_at < sync.at => {
                     node.synced_at = sync.at;
-                    *synced = content.filter(|_| node.written_at > sync.at);
+                    let outdated = content.filter(|_| node.written_at > sync.at);
+                    *unsynced = outdated.map(|synced| Unsynced {
+                        sizes: vec![synced.len()],
+                        synced,
+                        written_back: 0,
+                    });
                 }
                 Content::File { .. } => {}
             }
@@ -347,10 +379,10 @@ impl Disk {
     }
 
     /// Simulates a power cut by dropping random unsynced data. No process may have the disk open.
-    pub(super) fn cut_power(&mut self, random: &mut Random) -> io::Result<()> {
+    pub(super) fn cut_power(&mut self, outage_seed: u64, random: &mut Random) -> io::Result<()> {
         // A journaling file system usually persists directory entries before file content.
         let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
-        let loses_all_content = random.one_in(3);
+        let loss = ContentLoss::choose(outage_seed, random);
         self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
         let mut image = DiskImage::default();
         let (mut open, mut bad_blocks) = (vec![(PathBuf::new(), 0)], Vec::new());
@@ -364,15 +396,14 @@ impl Disk {
                     open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
                     None
                 }
-                Content::File { real, synced: None } => Some(fs::read(real)?),
-                Content::File {
-                    synced: Some(synced),
-                    ..
-                } if loses_all_content => Some(synced.clone()),
                 Content::File {
                     real,
-                    synced: Some(synced),
-                } => Some(simulate_torn_write(synced, fs::read(real)?, random)),
+                    unsynced: None,
+                } => Some(fs::read(real)?),
+                Content::File {
+                    real,
+                    unsynced: Some(unsynced),
+                } => Some(loss.apply(&path, unsynced, fs::read(real)?, random)),
             };
             if inode != 0 {
                 image
@@ -442,36 +473,6 @@ impl Disk {
     }
 }
 
-/// Simulates a torn write: returns a mix of the synced and the unsynced content.
-fn simulate_torn_write(synced: &[u8], mut written: Vec<u8>, random: &mut Random) -> Vec<u8> {
-    match random.below(4) {
-        0 => synced.to_vec(),
-        1 => written,
-        2 => {
-            written.truncate(
-                random.below(written.len() as u64 + 1) as usize / SECTOR_BYTES * SECTOR_BYTES,
-            );
-            written.extend(synced.iter().skip(written.len()));
-            written
-        }
-        // Keep the new length but only some new sectors. Lost sectors past the old length read as
-        // zeros.
-        _ => {
-            let mut left = synced.to_vec();
-            left.resize(written.len(), 0);
-            for (sector, new) in left
-                .chunks_mut(SECTOR_BYTES)
-                .zip(written.chunks(SECTOR_BYTES))
-            {
-                if random.one_in(2) {
-                    sector.copy_from_slice(new);
-                }
-            }
-            left
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -505,11 +506,11 @@ mod tests {
 
     /// Returns every disk state that a power cut after `work` can leave.
     fn states_after_power_cut(work: impl Fn(&mut Disk)) -> Vec<String> {
-        let outcome = |seed| {
+        let outcome = |seed: u64| {
             let folder = tempfile::tempdir().expect("a directory");
             let mut disk = Disk::new(folder.path().join("disk")).expect("a disk");
             work(&mut disk);
-            disk.cut_power(&mut Random::new(seed)).expect("cut");
+            disk.cut_power(!seed, &mut Random::new(seed)).expect("cut");
             let file = |(path, (content, _)): (PathBuf, (Option<Vec<u8>>, u64))| {
                 format!(
                     "{}={}",

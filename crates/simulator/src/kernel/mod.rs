@@ -12,6 +12,7 @@
 mod calls;
 pub(crate) mod disk;
 pub(crate) mod network;
+mod power_cut;
 mod process;
 pub(crate) mod tracee;
 mod vdso;
@@ -58,6 +59,8 @@ pub(crate) enum FileOperation {
     Sync,
     /// A sync of the whole file system.
     SyncAll,
+    /// `sync_file_range`, which writes content back but makes nothing durable.
+    Writeback,
 }
 
 /// An observable action of a simulated process.
@@ -108,6 +111,8 @@ pub(crate) struct Kernel {
     /// Whether the current thread has just done something that other threads can observe.
     has_acted: bool,
     events: VecDeque<Event>,
+    /// Combined with the time, it seeds what the machines of one outage have in common.
+    outage_salt: u64,
     random: Random,
 }
 
@@ -127,6 +132,7 @@ impl Kernel {
             current: (0, 0),
             has_acted: false,
             events: VecDeque::new(),
+            outage_salt: random.next_u64(),
             random,
         }
     }
@@ -215,9 +221,12 @@ impl Kernel {
             .collect();
         on_host.into_iter().for_each(|id| self.kill(id));
         self.network.cut_power(host);
-        disks
-            .iter()
-            .try_for_each(|&disk| Ok(self.disks[disk].cut_power(&mut self.random)?))
+
+        let outage_seed = self.outage_salt ^ self.now_ns;
+        for &disk in disks {
+            self.disks[disk].cut_power(outage_seed, &mut self.random)?;
+        }
+        Ok(())
     }
 
     fn end(&mut self, id: ProcessId, end: ProcessExit) {

@@ -207,13 +207,21 @@ impl Syscall<'_> {
         return_value(read)
     }
 
-    /// Handles `sync_file_range`, which makes nothing durable.
-    pub(super) fn write_back(&self) -> Result<Outcome> {
-        let Descriptor::Stored(disk, ..) = self.descriptor(self.arguments[0]) else {
+    /// Handles `sync_file_range`, as if the bytes before its range had been written back too.
+    pub(super) fn write_back(&mut self) -> Result<Outcome> {
+        let [file, position, len, ..] = self.arguments;
+        let Descriptor::Stored(disk, inode, path) = self.descriptor(file) else {
             return return_value(0);
         };
-        self.obstacle(disk, false)
-            .unwrap_or_else(|| return_value(0))
+        if let Some(outcome) = self.obstacle(disk, false) {
+            return outcome;
+        }
+
+        // A length of zero means the rest of the file.
+        let end = if len == 0 { u64::MAX } else { position + len };
+        self.disks[disk].write_back(inode, end)?;
+        self.report(FileOperation::Writeback, path);
+        return_value(0)
     }
 
     pub(super) fn read_file(&self, bytes: Range<u64>) -> Result<Outcome> {
