@@ -16,6 +16,8 @@ use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
 #[derive(Default)]
 pub(crate) struct Incarnation {
     pub(crate) process: ProcessId,
+    /// The last committed offset of the metadata log when the process started.
+    pub(crate) started_after_offset: i64,
     pub(crate) is_ready: bool,
     /// Whether the process was sent SIGTERM.
     pub(crate) is_stopping: bool,
@@ -39,6 +41,8 @@ pub(crate) struct Incarnation {
     pub(crate) needs_restart: bool,
     /// The metadata when the cluster last converged, if this process was running then.
     pub(crate) converged_image: Option<Arc<MetadataImage>>,
+    /// When the process was last unable to report to the active controller.
+    pub(crate) unreachable_at_ns: u64,
     pub(crate) last_error: String,
 }
 

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
+use crate::checker::elections::Candidate;
 use crate::checker::{DataLoss, InvariantChecker, files};
 use crate::exit_reasons::{EXIT_MESSAGES, ExitCause};
 use crate::kernel::disk::Health;
@@ -325,6 +326,7 @@ impl<'a> World<'a> {
             filled_disks,
             saw_full_disk,
             damage,
+            started_after_offset: self.checker.image().provenance.offset,
             ..Default::default()
         });
         self.machines[index]
@@ -480,12 +482,61 @@ impl<'a> World<'a> {
                 self.checker
                     .advance_time(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
             }
+            // Faults begin and end only between two runs, or in a due action.
+            if event.is_none() {
+                self.note_unreachable_nodes();
+            }
             match event {
                 Some(event) => self.handle(event)?,
                 None if due_ns == deadline_ns => return Ok(()),
                 None => self.run_due_actions()?,
             }
         }
+    }
+
+    /// Notes the nodes that cannot report to the active controller now.
+    fn note_unreachable_nodes(&mut self) {
+        let now_ns = self.kernel.now_ns;
+        let works =
+            |life: &Incarnation| life.bad_disks.is_empty() && !self.kernel.is_paused(life.process);
+        let controller = self
+            .machines
+            .iter()
+            .find(|machine| Some(machine.id()) == self.checker.active_controller())
+            .filter(|machine| machine.life.as_ref().is_some_and(works))
+            .map(|machine| machine.host);
+
+        for machine in &mut self.machines {
+            let is_connected = controller
+                .is_some_and(|host| !self.kernel.network.is_disturbed(machine.host, host, now_ns));
+            if let Some(life) = &mut machine.life
+                && !(is_connected && works(life))
+            {
+                life.unreachable_at_ns = now_ns;
+            }
+        }
+    }
+
+    /// Checks the elections that the checker has just seen committed.
+    fn check_elections(&mut self) -> Result<()> {
+        if !self.checker.has_unchecked_elections() {
+            return Ok(());
+        }
+
+        self.note_unreachable_nodes();
+        self.checker.check_elections(|image, id| {
+            let machine = &self.machines[find_registered_machine(&self.machines, image, id)?];
+            let life = machine.life.as_ref()?;
+            // A process that has not registered yet may not have recovered its logs.
+            let is_registered = image.cluster.is_active(id)
+                && life.started_after_offset < image.cluster.broker(id)?.epoch;
+            let candidate = Candidate {
+                node: machine.node()?,
+                reachable_since_ms: ((WALL_OFFSET_NS + life.unreachable_at_ns) / MILLISECOND)
+                    as i64,
+            };
+            (is_registered && life.bad_disks.is_empty()).then_some(candidate)
+        })
     }
 
     fn run_due_actions(&mut self) -> Result<()> {
@@ -647,6 +698,7 @@ impl<'a> World<'a> {
                         .node()
                 };
                 self.checker.check_new_isr_members(running);
+                self.check_elections()?;
             }
             Event::Changed {
                 process,

@@ -5,6 +5,7 @@
 //! and in-sync replica to have them.
 
 pub(crate) mod balancer;
+pub(crate) mod elections;
 pub(crate) mod files;
 mod ledger;
 mod metadata;
@@ -32,6 +33,7 @@ use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::VoterSet;
 use ottla_wire::common::uuid::Uuid;
 
+use self::elections::{Elections, last_known_leader};
 use self::ledger::ReferenceLog;
 use self::metadata::Metadata;
 use self::reports::ClientReports;
@@ -73,6 +75,7 @@ pub(crate) struct InvariantChecker {
     metadata: Metadata,
     ledgers: BTreeMap<PartitionKey, ReferenceLog>,
     reports: ClientReports,
+    elections: Elections,
     /// The highest offset that each process has reported as committed, for metadata and partitions.
     metadata_claims: BTreeMap<ProcessId, i64>,
     /// The processes that have fetched metadata.
@@ -157,6 +160,14 @@ fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
         .is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
 }
 
+/// Returns whether a partition gets a leader that was neither in sync nor eligible.
+fn is_unclean_election(old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
+    new.has_leader()
+        && new.leader_epoch != old.leader_epoch
+        && !old.isr.contains(&new.leader)
+        && !old.elr.contains(&new.leader)
+}
+
 /// Returns whether a partition gets a leader although all eligible replicas have lost their disks.
 fn replaces_recreated_replica(
     image: &MetadataImage,
@@ -185,6 +196,7 @@ impl InvariantChecker {
             metadata: Metadata::new(),
             ledgers: BTreeMap::new(),
             reports: ClientReports::default(),
+            elections: Elections::default(),
             metadata_claims: BTreeMap::new(),
             metadata_fetchers: BTreeSet::new(),
             claims: BTreeMap::new(),
@@ -543,6 +555,7 @@ impl InvariantChecker {
     fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
         for (before, after) in self.metadata.committed(node, from, high_watermark)? {
             self.track_topic_configs(&after, false);
+            self.elections.track_brokers(&before, &after);
             let is_new = |id: &i32| {
                 after.cluster.broker(*id).map(|it| it.epoch)
                     != before.cluster.broker(*id).map(|it| it.epoch)
@@ -590,6 +603,11 @@ impl InvariantChecker {
                         .filter(|id| !old.isr.contains(id))
                         .map(|&id| ((topic.id, index), id)),
                 );
+                if is_unclean_election(old, new) && !self.is_election_requested(&topic.name, index)
+                {
+                    let time_ms = after.provenance.timestamp_ms;
+                    self.elections.add((topic.id, index), old, new, time_ms);
+                }
                 if self.may_lose(&after, &topic.name, index, old, new)
                     && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
                 {
@@ -598,6 +616,12 @@ impl InvariantChecker {
             }
         }
         Ok(())
+    }
+
+    fn is_election_requested(&self, topic: &str, index: i32) -> bool {
+        [None, Some((topic.to_owned(), index))]
+            .iter()
+            .any(|target| self.unclean_elections.contains(target))
     }
 
     /// Returns whether this partition change is allowed to lose committed records.
@@ -612,7 +636,7 @@ impl InvariantChecker {
         if !new.has_leader() || new.leader_epoch == old.leader_epoch {
             return false;
         }
-        let is_unclean = !old.isr.contains(&new.leader) && !old.elr.contains(&new.leader);
+        let is_unclean = is_unclean_election(old, new);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all
             || image
@@ -626,13 +650,15 @@ impl InvariantChecker {
                     .get(&id)
                     .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
         };
-        let is_requested = [None, Some((topic.to_owned(), index))]
-            .iter()
-            .any(|target| self.unclean_elections.contains(target));
+        let is_requested = self.is_election_requested(topic, index);
         let may_lack_records = if replaces_recreated_replica(image, old, new) {
             // The most complete log must win, so a record is lost only with all its copies.
             let copies = MIN_INSYNC_REPLICAS.min(old.replicas.len() - old.adding_replicas.len());
             is_requested || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
+        } else if is_unclean {
+            // The elected log must be as complete as the last leader's, but may be damaged.
+            has_lost_data(last_known_leader(old))
+                || self.is_replica_damaged(new.leader, topic, index)
         } else {
             has_lost_data(new.leader)
         };

@@ -98,6 +98,8 @@ pub(crate) struct Network {
     pub(super) powerless: BTreeSet<Host>,
     /// The host of the server that runs inside the simulator (the object store).
     served_host: Option<Host>,
+    /// The sockets whose outgoing data was ever delayed.
+    stalled: BTreeSet<SocketId>,
     pub(crate) max_latency_ns: u64,
     random: Random,
 }
@@ -114,6 +116,7 @@ impl Network {
             rejecting,
             powerless,
             served_host: None,
+            stalled: BTreeSet::new(),
             max_latency_ns: 1_000_000,
             random,
         }
@@ -325,6 +328,24 @@ impl Network {
     /// Delays a socket's outgoing data until `until_ns`.
     pub(crate) fn stall(&mut self, id: SocketId, until_ns: u64) {
         self.sockets[id].stalled_until_ns = until_ns;
+        self.stalled.insert(id);
+    }
+
+    /// Returns whether a fault keeps some traffic between two hosts from arriving.
+    pub(crate) fn is_disturbed(&self, one: Host, other: Host, now_ns: u64) -> bool {
+        let directions = [(one, other), (other, one)];
+        let is_blocked = |pair| self.cut.contains(pair) || self.rejecting.contains(pair);
+        let is_stalled = |&id: &SocketId| {
+            let socket = &self.sockets[id];
+            let pair = (socket.host, self.remote_host(id).unwrap_or(socket.host));
+            // The peer of a closed socket waits until it gives up itself.
+            let is_in_use = socket.is_connected()
+                || socket
+                    .peer
+                    .is_some_and(|peer| self.sockets[peer].is_connected());
+            socket.stalled_until_ns > now_ns && is_in_use && directions.contains(&pair)
+        };
+        directions.iter().any(is_blocked) || self.stalled.iter().any(is_stalled)
     }
 
     /// Resets a connection, dropping the data in flight.
