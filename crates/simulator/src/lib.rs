@@ -10,6 +10,7 @@
 //! | `load`, `operator` | client workloads and admin actions |
 //! | `faults`, `trigger`, `damage`, `corruption` | fault injection |
 //! | `checker`, `service`, `exit_reasons` | checks of safety invariants, availability and node exits |
+//! | `convergence` | the end of a round's faults |
 //! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
 
 // The simulated kernel supports only Linux on x86-64.
@@ -18,6 +19,7 @@
 mod chance;
 mod checker;
 mod command_line;
+mod convergence;
 mod corruption;
 mod damage;
 mod exit_reasons;
