@@ -129,6 +129,7 @@ impl World<'_> {
                 } else {
                     "damaged files"
                 });
+                self.was_damaged = true;
                 let machine = &mut self.machines[index];
                 machine.damage.push(Rc::new(damage));
                 machine

@@ -7,7 +7,8 @@
 //! background faults. In some histories clients have requests in flight whenever a fault starts,
 //! and in some rounds the last fault outlasts every timeout.
 //!
-//! After some faults, injection pauses while the cluster's availability is checked.
+//! After some faults, injection pauses while the cluster's availability is checked. Every history
+//! ends with the recovery phase.
 
 use std::path::Path;
 
@@ -26,6 +27,7 @@ use crate::kernel::SECOND;
 use crate::kernel::disk::{DiskImage, Health};
 use crate::load::{INPUT_TOPIC, Role};
 use crate::operator::TierMode;
+use crate::recovery;
 use crate::violation::require;
 use crate::world::{Client, World, topics};
 
@@ -121,6 +123,12 @@ pub(crate) fn run_simulation(
             old_disks = copy_disks(world)?;
         }
     }
+
+    drain_input(world)?;
+    if world.random.one_in(3) {
+        recovery::cut_all_power(world)?;
+    }
+    recovery::run(world)?;
     final_checks(world)
 }
 
@@ -142,6 +150,7 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
         world.add_machine(host, host)?;
     }
     recover_and_verify(world)?;
+    recovery::configure_share_groups(world)?;
     if world.plan.first_offset > 0 {
         for index in active_machines(world) {
             world.kill(index);
@@ -221,8 +230,8 @@ fn verify_bucket(world: &mut World<'_>) -> Result<()> {
     }
 }
 
-/// Stops the workload, reads every topic, stops the cluster and compares its disks.
-fn final_checks(world: &mut World<'_>) -> Result<()> {
+/// Stops the writer, and waits until the copiers and the share group have processed all records.
+fn drain_input(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;
     if world.plan.clients.contains(&Role::Copier(1)) {
@@ -246,7 +255,11 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         "share_groups_skip_nothing",
         "the share group never gets {left:?} of {INPUT_TOPIC}"
     );
-    (0..world.clients.len()).for_each(|index| world.kill_client(index));
+    Ok(())
+}
+
+/// Reads every topic, stops the cluster and compares its disks.
+fn final_checks(world: &mut World<'_>) -> Result<()> {
     world.clients = vec![Client {
         role: Role::Auditor,
         host: 110,

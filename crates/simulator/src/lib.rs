@@ -10,7 +10,7 @@
 //! | `load`, `operator` | client workloads and admin actions |
 //! | `faults`, `trigger`, `damage`, `corruption` | fault injection |
 //! | `checker`, `service`, `exit_reasons` | checks of safety invariants, availability and node exits |
-//! | `convergence` | the end of a round's faults |
+//! | `convergence`, `recovery` | the end of a round's faults, and the last phase of a history |
 //! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
 
 // The simulated kernel supports only Linux on x86-64.
@@ -30,6 +30,7 @@ mod load;
 mod machine;
 mod operator;
 mod plan;
+mod recovery;
 mod runs;
 mod service;
 mod store;

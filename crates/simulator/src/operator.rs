@@ -114,7 +114,7 @@ impl World<'_> {
     }
 
     /// Starts a tool that talks to the cluster.
-    fn ask(&mut self, tool: &str, options: &str) -> Result<ProcessId> {
+    pub(crate) fn ask(&mut self, tool: &str, options: &str) -> Result<ProcessId> {
         let servers = self.bootstrap_servers();
         self.tool(
             self.root.clone(),
@@ -256,6 +256,13 @@ impl World<'_> {
         self.ask(
             "configs",
             &format!("--alter --topic {topic} --add-config {configs}"),
+        )
+    }
+
+    pub(crate) fn set_for_group(&mut self, group: &str, configs: &str) -> Result<ProcessId> {
+        self.ask(
+            "configs",
+            &format!("--alter --group {group} --add-config {configs}"),
         )
     }
 

@@ -61,6 +61,8 @@ pub(crate) struct World<'a> {
     pub(crate) takeover: Option<String>,
     /// The topics whose `min.insync.replicas` has changed since the cluster last converged.
     pub(crate) min_isr_changes: BTreeSet<String>,
+    /// Whether a file was ever corrupted or made unreadable.
+    pub(crate) was_damaged: bool,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
     /// All that `--tell` would print, which is saved if the run fails.
@@ -121,6 +123,7 @@ impl<'a> World<'a> {
             tools,
             takeover: None,
             min_isr_changes: BTreeSet::new(),
+            was_damaged: false,
             programs,
             root,
             output,
@@ -380,6 +383,7 @@ impl<'a> World<'a> {
     fn spawn_client(
         &mut self,
         role: Role,
+        id: &str,
         host: Host,
         topics: Vec<(String, i32)>,
     ) -> Result<ProcessId> {
@@ -390,11 +394,12 @@ impl<'a> World<'a> {
         );
         self.log_event(
             &format!("{role:?}"),
-            &format!("is started as {name} on {host}"),
+            format!("is started as {name} on {host} {id}").trim_end(),
         );
         let task = ClientTask {
             role,
             name,
+            id: id.to_owned(),
             servers: self.bootstrap_servers(),
             topics,
             group_protocol,
@@ -412,6 +417,7 @@ impl<'a> World<'a> {
     pub(crate) fn start_client(&mut self, index: usize) -> Result<()> {
         self.clients[index].process = Some(self.spawn_client(
             self.clients[index].role,
+            "",
             self.clients[index].host,
             topics(),
         )?);
@@ -421,9 +427,25 @@ impl<'a> World<'a> {
 
     /// Starts a client that runs once and may fail, like a tool.
     pub(crate) fn run_once(&mut self, role: Role, topics: Vec<(String, i32)>) -> Result<()> {
-        let process = self.spawn_client(role, OPERATOR_HOST, topics)?;
+        self.run_once_as(role, "", topics).map(drop)
+    }
+
+    /// Like `run_once`, under a transactional ID or in a group.
+    pub(crate) fn run_once_as(
+        &mut self,
+        role: Role,
+        id: &str,
+        topics: Vec<(String, i32)>,
+    ) -> Result<ProcessId> {
+        let process = self.spawn_client(role, id, OPERATOR_HOST, topics)?;
         self.tools.insert(process, (None, String::new()));
-        Ok(())
+        Ok(process)
+    }
+
+    /// Ends the load.
+    pub(crate) fn remove_clients(&mut self) {
+        (0..self.clients.len()).for_each(|index| self.kill_client(index));
+        self.clients.clear();
     }
 
     /// Kills a client, and leaves it down.

@@ -38,15 +38,17 @@ use self::ledger::ReferenceLog;
 use self::metadata::Metadata;
 use self::reports::ClientReports;
 use self::retention::Limits;
-use self::segments::{Record, RecordKind, Records};
+use self::segments::{Record, Records};
 use self::sessions::FetchOmission;
 use self::tap::{Observation, TrafficDecoder};
 use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
-use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, Report, Role, TIERING_TOPICS};
+use crate::load::{
+    INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, Role, SHARE_GROUP, TIERING_TOPICS,
+};
 use crate::plan::MIN_INSYNC_REPLICAS;
-use crate::violation::require;
+use crate::violation::{Violation, require};
 
 /// A topic ID and a partition index.
 pub(crate) type PartitionKey = (Uuid, i32);
@@ -76,6 +78,7 @@ pub(crate) struct InvariantChecker {
     ledgers: BTreeMap<PartitionKey, ReferenceLog>,
     reports: ClientReports,
     elections: Elections,
+    had_unclean_election: bool,
     /// The highest offset that each process has reported as committed, for metadata and partitions.
     metadata_claims: BTreeMap<ProcessId, i64>,
     /// The processes that have fetched metadata.
@@ -197,6 +200,7 @@ impl InvariantChecker {
             ledgers: BTreeMap::new(),
             reports: ClientReports::default(),
             elections: Elections::default(),
+            had_unclean_election: false,
             metadata_claims: BTreeMap::new(),
             metadata_fetchers: BTreeSet::new(),
             claims: BTreeMap::new(),
@@ -248,6 +252,11 @@ impl InvariantChecker {
             .filter(|ledger| ledger.may_have_lost)
             .map(|ledger| format!("{}-{}", ledger.topic, ledger.partition))
             .collect()
+    }
+
+    /// Returns whether a replica was ever elected that was not known to have all records.
+    pub(crate) fn had_unclean_election(&self) -> bool {
+        self.had_unclean_election || !self.permitted_losses().is_empty()
     }
 
     pub(crate) fn record_coverage(&mut self, place: &'static str) {
@@ -364,22 +373,21 @@ impl InvariantChecker {
                     self.served(node, key, &batches, aborted.as_deref(), counts_as);
                 }
                 Observation::Acquired {
+                    group,
                     key,
                     offsets,
                     delivery_count,
                 } => {
-                    let partition = self
-                        .metadata
-                        .image()
-                        .topics
-                        .topic_by_id(key.0)
+                    let topic = self.metadata.image().topics.topic_by_id(key.0);
+                    let tracked = topic
+                        .filter(|topic| group == SHARE_GROUP && topic.name == INPUT_TOPIC)
                         .and_then(|topic| topic.partition(key.1));
-                    self.reports.shares.acquired(
-                        key.1,
-                        offsets,
-                        delivery_count,
-                        partition.is_some_and(|it| it.leader == node.id),
-                    );
+                    if let Some(partition) = tracked {
+                        let is_leader = partition.leader == node.id;
+                        self.reports
+                            .shares
+                            .acquired(key.1, offsets, delivery_count, is_leader);
+                    }
                     self.record_coverage("acquisitions of a share group");
                 }
                 Observation::IsReplica { id, epoch } => {
@@ -603,6 +611,7 @@ impl InvariantChecker {
                         .filter(|id| !old.isr.contains(id))
                         .map(|&id| ((topic.id, index), id)),
                 );
+                self.had_unclean_election |= is_unclean_election(old, new);
                 if is_unclean_election(old, new) && !self.is_election_requested(&topic.name, index)
                 {
                     let time_ms = after.provenance.timestamp_ms;
@@ -805,18 +814,6 @@ impl InvariantChecker {
             .collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
-        // A coordinator that lost records reuses a producer epoch, so batches look like duplicates.
-        let may_be_dropped = self
-            .ledgers
-            .values()
-            .any(|ledger| ledger.topic == "__transaction_state" && ledger.may_have_lost);
-        if may_be_dropped
-            && sent
-                .values()
-                .any(|record| matches!(record.kind, RecordKind::Transactional(_)))
-        {
-            return;
-        }
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return;
         };
@@ -873,15 +870,17 @@ impl InvariantChecker {
         }
     }
 
-    /// Fails if a suspected violation is not explained by any election so far.
-    pub(crate) fn check_suspected_violations(&self) -> Result<()> {
-        let live = self
-            .ledgers
+    /// Returns a suspected violation that no election so far explains.
+    pub(crate) fn suspected_violation(&self) -> Option<Violation> {
+        self.ledgers
             .iter()
-            .filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
-        live.filter_map(|(_, ledger)| ledger.suspect_violation.clone())
-            .next()
-            .map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
+            .filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose)
+            .find_map(|(_, ledger)| ledger.suspect_violation.clone())
+    }
+
+    pub(crate) fn check_suspected_violations(&self) -> Result<()> {
+        self.suspected_violation()
+            .map_or(Ok(()), |violation| Err(violation.into()))
     }
 
     /// Runs the checks that were deferred until convergence. `nodes` are the live nodes.
@@ -1002,6 +1001,17 @@ impl InvariantChecker {
             .filter(|_| self.transactions_hold())
     }
 
+    /// Returns an acknowledged record that is not committed exactly once, at its offset.
+    pub(crate) fn find_unstored_record(
+        &self,
+        acknowledged: &[(RecordPosition, String)],
+    ) -> Option<String> {
+        self.ledgers
+            .iter()
+            .filter(|(key, ledger)| self.exists(**key) && !ledger.topic.starts_with("__"))
+            .find_map(|(_, ledger)| reports::find_unstored_record(ledger, acknowledged))
+    }
+
     /// Runs the final checks, after the audit consumer has read these topics.
     pub(crate) fn run_final_checks(&self, audited: &[(String, i32)]) -> Result<()> {
         if self.transactions_hold() {
@@ -1014,7 +1024,6 @@ impl InvariantChecker {
             .ledgers
             .iter()
             .filter(|(key, ledger)| self.exists(**key) && is_audited(ledger));
-        ledgers
-            .try_for_each(|(_, ledger)| self.reports.check_audit(ledger, self.transactions_hold()))
+        ledgers.try_for_each(|(_, ledger)| self.reports.check_audit(ledger))
     }
 }

@@ -92,6 +92,7 @@ impl ClientReports {
                 self.shares.accepted.insert((place.partition, place.offset));
                 self.has_accepted = true;
             }
+            Report::Unstable { .. } => {}
             Report::TransactionEnded {
                 name,
                 is_committed,
@@ -211,11 +212,8 @@ impl ClientReports {
     }
 
     /// Checks that the final audit consumer read exactly the partition's expected records.
-    pub(super) fn check_audit(&self, ledger: &ReferenceLog, transactions_hold: bool) -> Result<()> {
+    pub(super) fn check_audit(&self, ledger: &ReferenceLog) -> Result<()> {
         let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
-        if topic == OUTPUT_TOPIC && !transactions_hold {
-            return Ok(());
-        }
         let audited = offsets(&self.audited, ledger);
         let missing = visible.keys().find(|&&offset| {
             !audited.contains(&offset) && !ledger.may_be_missing(offset, &ledger.records)
@@ -245,6 +243,27 @@ fn offsets(places: &BTreeSet<RecordPosition>, ledger: &ReferenceLog) -> BTreeSet
         .range(place(0)..place(i64::MAX))
         .map(|place| place.offset)
         .collect()
+}
+
+/// Returns an acknowledged record that a partition does not have exactly once, at its offset.
+pub(super) fn find_unstored_record(
+    ledger: &ReferenceLog,
+    acknowledged: &[(RecordPosition, String)],
+) -> Option<String> {
+    let mut stored: BTreeMap<String, Vec<i64>> = BTreeMap::new();
+    for (offset, record) in ledger.visible() {
+        let value = text(record.value.as_ref());
+        stored.entry(value).or_default().push(offset);
+    }
+
+    acknowledged
+        .iter()
+        .filter(|(place, _)| place.topic == ledger.topic && place.partition == ledger.partition)
+        .find_map(|(place, value)| {
+            let offsets = stored.get(value).map_or(&[][..], Vec::as_slice);
+            (offsets != [place.offset])
+                .then(|| format!("{value} is acknowledged at {place:?}, but stored at {offsets:?}"))
+        })
 }
 
 /// Returns a value that is in the input topic but missing from the output topic.

@@ -10,7 +10,8 @@ use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
 use ottla_wire::protocol::messages::{
-    FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchResponse,
+    FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchRequest,
+    ShareFetchResponse,
 };
 
 use super::sessions::{FetchOmission, Session};
@@ -62,6 +63,7 @@ pub(super) enum Observation {
     },
     /// A share group member acquired these records from the sender.
     Acquired {
+        group: String,
         key: (Uuid, i32),
         offsets: RangeInclusive<i64>,
         delivery_count: i16,
@@ -72,7 +74,8 @@ pub(super) enum Observation {
 enum PendingRequest {
     Produce(Bytes),
     Fetch(Box<FetchRequest>),
-    ShareFetch,
+    /// A share fetch, with its group.
+    ShareFetch(String),
 }
 
 #[derive(Default)]
@@ -122,7 +125,10 @@ impl TrafficDecoder {
                         ApiKey::Fetch => PendingRequest::Fetch(Box::new(FetchRequest::from_bytes(
                             body, version,
                         )?)),
-                        _ => PendingRequest::ShareFetch,
+                        _ => {
+                            let request = ShareFetchRequest::from_bytes(body, version)?;
+                            PendingRequest::ShareFetch(request.group_id.unwrap_or_default())
+                        }
                     };
                     if let PendingRequest::Fetch(request) = &asked {
                         claims.extend(observe_fetch_request(request));
@@ -157,7 +163,8 @@ impl TrafficDecoder {
                                 .map(|(key, omission)| Observation::Omitted(key, omission)),
                         );
                     }
-                    PendingRequest::ShareFetch => claims.extend(observe_share_fetch(
+                    PendingRequest::ShareFetch(group) => claims.extend(observe_share_fetch(
+                        &group,
                         &ShareFetchResponse::decode(&mut reader, version)?,
                     )),
                 }
@@ -190,7 +197,7 @@ fn observe_fetch_request(request: &FetchRequest) -> Vec<Observation> {
     claims
 }
 
-fn observe_share_fetch(response: &ShareFetchResponse) -> Vec<Observation> {
+fn observe_share_fetch(group: &str, response: &ShareFetchResponse) -> Vec<Observation> {
     let mut claims = Vec::new();
     for topic in &response.responses {
         for data in &topic.partitions {
@@ -198,6 +205,7 @@ fn observe_share_fetch(response: &ShareFetchResponse) -> Vec<Observation> {
                 data.acquired_records
                     .iter()
                     .map(|range| Observation::Acquired {
+                        group: group.to_owned(),
                         key: (topic.topic_id, data.partition_index),
                         offsets: range.first_offset..=range.last_offset,
                         delivery_count: range.delivery_count,

@@ -20,7 +20,7 @@ use super::ledger::{ReferenceLog, first_transaction_outcome};
 use super::retention::Limits;
 use super::segments::{self, RecordKind, Records};
 use super::{InvariantChecker, Node, PartitionKey, objects};
-use crate::load::{OUTPUT_TOPIC, REMOTE_METADATA};
+use crate::load::REMOTE_METADATA;
 use crate::violation::{Violation, require};
 
 /// The bucket prefixes for a cluster's ownership marker and its backups.
@@ -492,12 +492,10 @@ impl InvariantChecker {
                     "{topic}-{index}: the segment {id} {reason}"
                 )));
             }
-            // A transaction lost by its coordinator hangs forever and blocks uploads.
             let copies = image
                 .configs
                 .value(&ConfigResource::topic(&**topic), "remote.log.copy.disable")
-                != Some("true")
-                && (topic != OUTPUT_TOPIC || self.transactions_hold());
+                != Some("true");
             let leader = nodes
                 .iter()
                 .find(|node| node.id == partition.leader && copies);

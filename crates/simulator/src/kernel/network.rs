@@ -331,6 +331,15 @@ impl Network {
         self.stalled.insert(id);
     }
 
+    /// Resets the connections whose data is still being delayed.
+    pub(crate) fn reset_stalled(&mut self, now_ns: u64) {
+        for id in std::mem::take(&mut self.stalled) {
+            if self.sockets[id].stalled_until_ns > now_ns {
+                self.reset_sockets([id].into_iter().chain(self.sockets[id].peer));
+            }
+        }
+    }
+
     /// Returns whether a fault keeps some traffic between two hosts from arriving.
     pub(crate) fn is_disturbed(&self, one: Host, other: Host, now_ns: u64) -> bool {
         let directions = [(one, other), (other, one)];
@@ -350,7 +359,11 @@ impl Network {
 
     /// Resets a connection, dropping the data in flight.
     pub(crate) fn reset(&mut self, connection: Connection) {
-        for id in [connection.client, connection.server] {
+        self.reset_sockets([connection.client, connection.server]);
+    }
+
+    fn reset_sockets(&mut self, ids: impl IntoIterator<Item = SocketId>) {
+        for id in ids {
             self.sockets[id].under_way.clear();
             self.fail(id, libc::ECONNRESET);
         }

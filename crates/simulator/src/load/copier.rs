@@ -10,12 +10,14 @@ use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord, Transactio
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, Report, pause};
+use super::{
+    COPIER_GROUP, ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, Report, copier_id, pause, rewind,
+};
 use crate::chance::pick;
 
 pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
     let mut random = Random::from_entropy();
-    let id = format!("copier-{number}");
+    let id = copier_id(number);
     let properties = [
         ("transactional.id", &*id),
         ("transaction.timeout.ms", "15000"),
@@ -25,7 +27,7 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
     ];
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     producer.init_transactions().await?;
-    let consumer = Consumer::new(&task.consumer_config(Some("copiers"))?).await?;
+    let consumer = Consumer::new(&task.consumer_config(Some(COPIER_GROUP))?).await?;
     consumer.subscribe([INPUT_TOPIC])?;
     for attempt in 0.. {
         let records = consumer.poll(Duration::from_secs(1)).await?;
@@ -94,18 +96,4 @@ async fn write(
     Ok(producer
         .send_offsets_to_transaction(&offsets, &consumer.group_metadata()?)
         .await)
-}
-
-/// Seeks back to the start of `records` in each partition. Committed offsets are not used because,
-/// as in Kafka, an isolated former coordinator may return stale ones.
-fn rewind(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
-    for partition in consumer.assignment() {
-        if let Some(first) = records
-            .iter()
-            .find(|record| record.partition == partition.partition)
-        {
-            consumer.seek(&partition, first.offset)?;
-        }
-    }
-    Ok(())
 }

@@ -5,22 +5,33 @@ mod copier;
 mod malformed_producer;
 mod provisioner;
 mod reader;
+mod recovery;
 mod share_consumer;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{ClientConfig, ClientKind, ConsumerRecord};
+use ottla_client::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
+use ottla_client::{
+    ClientConfig, ClientError, ClientKind, Consumer, ConsumerRecord, Producer, TopicPartition,
+};
 use ottla_wire::common::random::Random;
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::recovery::ABORTED_SUFFIX;
 
 /// The input and output topics of the exactly-once workload. Their records are never deleted.
 pub(crate) const INPUT_TOPIC: &str = "input";
 pub(crate) const OUTPUT_TOPIC: &str = "output";
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+pub(crate) const READER_GROUP: &str = "readers";
+pub(crate) const COPIER_GROUP: &str = "copiers";
+pub(crate) const SHARE_GROUP: &str = "sharers";
 
 /// The internal topics of tiered storage.
 pub(crate) const REMOTE_METADATA: &str = "__remote_log_metadata";
@@ -39,6 +50,8 @@ pub(crate) struct ClientTask {
     pub(crate) role: Role,
     /// The client's name, unique within a simulation run.
     pub(crate) name: String,
+    /// The transactional ID or the group, if the role does not imply it.
+    pub(crate) id: String,
     pub(crate) servers: String,
     /// Topic names with their partition counts.
     pub(crate) topics: Vec<(String, i32)>,
@@ -64,6 +77,16 @@ pub(crate) enum Role {
     Provisioner(i32),
     /// Reads all topics from their beginning to their end, and exits.
     Auditor,
+    /// Writes to every partition with an idempotent producer, and exits.
+    RecoveryProducer,
+    /// Commits and aborts transactions on every partition, and exits.
+    RecoveryTransactor,
+    /// Reads all topics in a consumer group.
+    RecoveryReader,
+    /// Reads all topics in a share group.
+    RecoverySharer,
+    /// Exits when all transactions that were open at its start have ended.
+    StableOffsetWatcher,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,8 +114,10 @@ pub(crate) enum Report {
         place: RecordPosition,
         value: String,
     },
-    /// A broker confirmed the share group's acceptance of this record.
+    /// A broker confirmed that the group has accepted this record, or committed past it.
     Accepted(RecordPosition),
+    /// A partition's last stable offset is still below `end`.
+    Unstable { place: RecordPosition, end: i64 },
     /// A transaction ended. Its records use the transaction's name as their key.
     TransactionEnded {
         name: String,
@@ -113,8 +138,14 @@ impl Report {
 
 impl ClientTask {
     fn config(&self, kind: ClientKind, properties: &[(&str, &str)]) -> Result<ClientConfig> {
+        // A request that times out leaves open whether a share group has accepted its records.
+        let request_timeout_ms = if self.role == Role::RecoverySharer {
+            "30000"
+        } else {
+            "3000"
+        };
         let usual = [
-            ("request.timeout.ms", "3000"),
+            ("request.timeout.ms", request_timeout_ms),
             ("metadata.max.age.ms", "5000"),
             ("socket.connection.setup.timeout.ms", "2000"),
             ("socket.connection.setup.timeout.max.ms", "4000"),
@@ -122,7 +153,7 @@ impl ClientTask {
         let builder = ClientConfig::builder(kind)
             .flag("bootstrap.servers", &self.servers)
             .property("client.id", &self.name);
-        let builder = if self.role == Role::Sharer {
+        let builder = if matches!(self.role, Role::Sharer | Role::RecoverySharer) {
             builder.of_share_group()
         } else {
             builder
@@ -163,6 +194,12 @@ impl ClientTask {
         self.config(ClientKind::Consumer, &properties)
     }
 
+    fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.topics.iter().flat_map(|(topic, count)| {
+            (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index))
+        })
+    }
+
     /// Runs the client. Returns an error where a real application would restart.
     pub(crate) fn run(self) -> Result<()> {
         tokio::runtime::Builder::new_current_thread()
@@ -178,9 +215,55 @@ impl ClientTask {
                     Role::Forger => malformed_producer::send_malformed_batches(&self).await,
                     Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
                     Role::Auditor => reader::audit_topics(&self).await,
+                    Role::RecoveryProducer => recovery::produce(&self).await,
+                    Role::RecoveryTransactor => recovery::transact(&self).await,
+                    Role::RecoveryReader => recovery::consume(&self).await,
+                    Role::RecoverySharer => recovery::consume_shared(&self).await,
+                    Role::StableOffsetWatcher => recovery::await_stable_offsets(&self).await,
                 }
             })
     }
+}
+
+pub(crate) fn copier_id(number: u8) -> String {
+    format!("copier-{number}")
+}
+
+/// Returns the groups in which a transactional ID stores offsets without consuming. Their hash
+/// codes are consecutive, so each partition of [`OFFSETS_TOPIC`] has one of them.
+fn offset_groups(transactional_id: &str) -> [String; 2] {
+    ["a", "b"].map(|suffix| format!("{transactional_id}-{suffix}"))
+}
+
+/// Adds an offset for each of the [`offset_groups`] to the open transaction.
+async fn send_offsets(
+    producer: &Producer,
+    transactional_id: &str,
+    offset: i64,
+) -> Result<(), ClientError> {
+    let partition = TopicPartition::new(INPUT_TOPIC, 0);
+    let offsets = BTreeMap::from([(partition, OffsetAndMetadata::from(offset))]);
+    for group in offset_groups(transactional_id) {
+        let group = ConsumerGroupMetadata::new(group);
+        producer
+            .send_offsets_to_transaction(&offsets, &group)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Seeks back to the start of `records` in each partition. Committed offsets are not used because,
+/// as in Kafka, an isolated former coordinator may return stale ones.
+fn rewind(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
+    for partition in consumer.assignment() {
+        let is_of_partition = |record: &&ConsumerRecord| {
+            *record.topic == *partition.topic && record.partition == partition.partition
+        };
+        if let Some(first) = records.iter().find(is_of_partition) {
+            consumer.seek(&partition, first.offset)?;
+        }
+    }
+    Ok(())
 }
 
 async fn pause(random: &mut Random, max_ms: u64) {

@@ -7,7 +7,7 @@ use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{ClientTask, RecordPosition, Report, pause, record_position, text};
+use super::{ClientTask, READER_GROUP, RecordPosition, Report, pause, record_position, text};
 
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;
@@ -32,7 +32,7 @@ pub(super) async fn read(task: &ClientTask) -> Result<()> {
                 servers: servers.join(","),
                 ..task.clone()
             }
-            .consumer_config(Some("readers"))?,
+            .consumer_config(Some(READER_GROUP))?,
         )
         .await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
@@ -73,10 +73,7 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
 
 async fn assign_all_partitions(task: &ClientTask) -> Result<(Consumer, Vec<TopicPartition>)> {
     let consumer = Consumer::new(&task.consumer_config(None)?).await?;
-    let all = task.topics.iter().flat_map(|(topic, count)| {
-        (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index))
-    });
-    let partitions: Vec<TopicPartition> = all.collect();
+    let partitions: Vec<TopicPartition> = task.partitions().collect();
     consumer.assign(partitions.clone());
     Ok((consumer, partitions))
 }

@@ -8,12 +8,12 @@ use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{ClientTask, INPUT_TOPIC, Report, pause, record_position, text};
+use super::{ClientTask, INPUT_TOPIC, Report, SHARE_GROUP, pause, record_position, text};
 
 pub(super) async fn run_share_consumer(task: &ClientTask) -> Result<()> {
     let mut random = Random::from_entropy();
     let properties = [
-        ("group.id", "sharers"),
+        ("group.id", SHARE_GROUP),
         ("share.acknowledgement.mode", "explicit"),
         ("default.api.timeout.ms", "10000"),
     ];

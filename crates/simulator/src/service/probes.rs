@@ -23,7 +23,7 @@ use super::guarantees::{Guarantee, ProbeTarget};
 use crate::checker::PartitionKey;
 use crate::kernel::network::{Host, SocketId, address_of};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
-use crate::load::SMALL_FETCH_BYTES;
+use crate::load::{COPIER_GROUP, READER_GROUP, SMALL_FETCH_BYTES};
 use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
 use crate::world::World;
 
@@ -400,7 +400,7 @@ impl ProbeResult {
 /// Returns a group that maps to this `__consumer_offsets` partition, preferably a workload's.
 fn find_group_for_partition(partition: i32) -> Result<String> {
     let is_there = |group: &&str| (hash_code(group) % OFFSETS_PARTITIONS).abs() == partition;
-    Ok(["readers", "copiers", "a", "b"]
+    Ok([READER_GROUP, COPIER_GROUP, "a", "b"]
         .into_iter()
         .find(is_there)
         .context("no group for a partition")?
