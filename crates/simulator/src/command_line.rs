@@ -70,7 +70,7 @@ fn command() -> Command {
                 .long("fault")
                 .value_name("NAME")
                 .value_parser(|name: &str| {
-                    let all = [FAULTS, TIER_FAULTS].concat();
+                    let all = [FAULTS, TIER_FAULTS, &[Fault::LongAbsence]].concat();
                     let names = || all.iter().map(|fault| format!("{fault:?}"));
                     let found = names().position(|it| it == name).map(|index| all[index]);
                     found.ok_or_else(|| {

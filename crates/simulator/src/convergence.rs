@@ -7,7 +7,7 @@ use crate::checker::balancer::find_throttle;
 use crate::damage::FileKind;
 use crate::faults::{STOP_TIMEOUT_NS, active_machines};
 use crate::kernel::{MILLISECOND, SECOND};
-use crate::load::{OUTPUT_TOPIC, Role};
+use crate::load::{Role, is_written_by_writer};
 use crate::operator::WIDE_TOPIC;
 use crate::plan::TOPICS;
 use crate::service;
@@ -207,7 +207,10 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
         }
-        if is_written && topic.name != OUTPUT_TOPIC && !world.checker.has_acknowledged(topic.name) {
+        if is_written
+            && is_written_by_writer(topic.name)
+            && !world.checker.has_acknowledged(topic.name)
+        {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }

@@ -6,13 +6,16 @@
 use anyhow::Result;
 use ottla_wire::internal::SharedSort;
 
+use crate::absence;
 use crate::chance::pick;
 use crate::checker::DataLoss;
 use crate::damage::FileKind;
 use crate::kernel::disk::{DiskImage, Health};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
-use crate::load::{INPUT_TOPIC, OFFSETS_TOPIC, REMOTE_METADATA, Role, TIERING_TOPICS};
+use crate::load::{
+    INPUT_TOPIC, OFFSETS_TOPIC, REMOTE_METADATA, Role, TIERING_TOPICS, TRANSACTIONS_TOPIC,
+};
 use crate::operator::{FormatMode, TierMode, WIDE_TOPIC, may_delete_records};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
@@ -101,6 +104,8 @@ pub(crate) enum Fault {
     StaleList,
     /// The consumer groups pause until their next records exist only in remote storage.
     Laggards,
+    /// A replica is away for longer than `delete.retention.ms`, and leads after the round.
+    LongAbsence,
 }
 
 pub(crate) const FAULTS: &[Fault] = &[
@@ -231,6 +236,8 @@ pub(crate) struct FaultRound {
     /// An earlier snapshot of each disk, for rollback faults.
     old_disks: Vec<DiskImage>,
     pub(crate) reverts: Vec<RevertAction>,
+    /// The broker that has had a long absence.
+    pub(crate) absent_broker: Option<i32>,
 }
 
 impl FaultRound {
@@ -243,6 +250,7 @@ impl FaultRound {
             partition,
             old_disks,
             reverts: Vec::new(),
+            absent_broker: None,
         };
         round.victim = round.pick_machine(world);
         round
@@ -426,7 +434,7 @@ impl FaultRound {
                         self.topic,
                         self.topic,
                         OFFSETS_TOPIC,
-                        "__transaction_state",
+                        TRANSACTIONS_TOPIC,
                     ],
                 );
                 let topic = if world.plan.tiering.is_some() && world.random.one_in(6) {
@@ -508,8 +516,34 @@ impl FaultRound {
                 let topic = pick(&mut world.random, &TIERING_TOPICS);
                 self.elect_stale_replica(world, topic, 0)?;
             }
+            Fault::LongAbsence => self.keep_replica_away(world)?,
         }
         Ok(())
+    }
+
+    /// Begins a long absence, which lasts until the fault is reverted.
+    fn keep_replica_away(&mut self, world: &mut World<'_>) -> Result<()> {
+        let Some(index) = absence::choose_replica(world)? else {
+            return Ok(());
+        };
+        let host = world.machines[index].host;
+        self.absent_broker = Some(world.machines[index].id());
+
+        let ways = [
+            Fault::Kill,
+            Fault::PowerCut,
+            Fault::Stop,
+            Fault::Pause,
+            Fault::Isolation,
+        ];
+        let how = pick(&mut world.random, &ways);
+        world.log_event("fault", &format!("node {host} is absent after {how:?}"));
+        match how {
+            Fault::Pause => self.pause(world, world.machines[index].process()),
+            Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
+            _ => self.bring_down(world, how, index)?,
+        }
+        absence::await_compaction(world, index)
     }
 
     /// Returns the round's target partition if tiered, or else one from a normally tiered topic.
@@ -639,7 +673,7 @@ impl FaultRound {
             let mut all = vec![
                 (OFFSETS_TOPIC, 0),
                 (OFFSETS_TOPIC, 1),
-                ("__transaction_state", 0),
+                (TRANSACTIONS_TOPIC, 0),
                 ("__share_group_state", 0),
                 (REMOTE_METADATA, 0),
             ];

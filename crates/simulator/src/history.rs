@@ -14,6 +14,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
+use crate::absence;
 use crate::chance::pick;
 use crate::checker::segments::list_dir;
 use crate::convergence::{
@@ -49,6 +50,7 @@ pub(crate) fn run_simulation(
         .map(|_| pick(&mut world.random, BACKGROUND_FAULTS))
         .collect();
     let answers_late = world.random.one_in(3);
+    let absence_round = world.random.below(rounds);
     for number in 0..rounds {
         let mut round = FaultRound::new(world, old_disks.clone());
         if world.random.one_in(12) {
@@ -69,8 +71,13 @@ pub(crate) fn run_simulation(
                 pick(&mut world.random, more),
             );
         }
-        if let Some(fault) = focus {
+        if let Some(fault) = focus.filter(|&fault| fault != Fault::LongAbsence) {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, fault);
+        }
+        // An absence comes first, because the others can commit nothing amid many faults.
+        let is_absence_due = number == absence_round || focus == Some(Fault::LongAbsence);
+        if world.plan.has_absences() && is_absence_due {
+            faults.insert(0, Fault::LongAbsence);
         }
         for fault in faults {
             if answers_late {
@@ -119,6 +126,11 @@ pub(crate) fn run_simulation(
             wait_random_time(world)?;
         }
         recover_and_verify(world)?;
+        if let Some(broker) = round.absent_broker {
+            absence::make_leader(world, broker)?;
+            recovery::check_stable_offsets(world)?;
+            recover_and_verify(world)?;
+        }
         if world.random.one_in(2) {
             old_disks = copy_disks(world)?;
         }

@@ -8,7 +8,7 @@
 //! | `plan`, `machine`, `world` | the cluster's configuration, state and event loop |
 //! | `store` | the object store of tiered topics |
 //! | `load`, `operator` | client workloads and admin actions |
-//! | `faults`, `trigger`, `damage`, `corruption` | fault injection |
+//! | `faults`, `absence`, `trigger`, `damage`, `corruption` | fault injection |
 //! | `checker`, `service`, `exit_reasons` | checks of safety invariants, availability and node exits |
 //! | `convergence`, `recovery` | the end of a round's faults, and the last phase of a history |
 //! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
@@ -16,6 +16,7 @@
 // The simulated kernel supports only Linux on x86-64.
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
+mod absence;
 mod chance;
 mod checker;
 mod command_line;

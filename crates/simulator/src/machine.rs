@@ -150,20 +150,25 @@ impl Machine {
             .join("__cluster_metadata-0")
     }
 
+    /// Returns the running node, unless it belongs to another cluster.
     pub(crate) fn node(&self) -> Option<Node> {
-        Some(Node {
+        (self.life.is_some() && !self.is_misformatted).then(|| self.files())
+    }
+
+    /// Like `node`, also if the node is down. No process has the ID 0.
+    pub(crate) fn files(&self) -> Node {
+        Node {
             id: self.id(),
-            process: self.process().filter(|_| !self.is_misformatted)?,
+            process: self.process().unwrap_or_default(),
             log_dirs: self.log_dirs(),
             hung_log_dirs: self
                 .life
-                .as_ref()?
-                .hung_disks
                 .iter()
+                .flat_map(|life| &life.hung_disks)
                 .map(|&place| self.directory.join(Machine::log_dir(place)))
                 .collect(),
             metadata_log: self.metadata_log(),
             damage: self.damage.clone(),
-        })
+        }
     }
 }

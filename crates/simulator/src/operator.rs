@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::chance::{pick, random_in};
 use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
-use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, REMOTE_OWNER_TOPIC};
+use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, REMOTE_OWNER_TOPIC, TABLE_TOPIC};
 use crate::machine::Machine;
 use crate::plan::Topic;
 use crate::world::World;
@@ -36,7 +36,7 @@ pub(crate) enum TierMode {
 }
 
 pub(crate) fn may_delete_records(topic: &str) -> bool {
-    topic != INPUT_TOPIC && topic != OUTPUT_TOPIC && !topic.starts_with("__")
+    ![INPUT_TOPIC, OUTPUT_TOPIC, TABLE_TOPIC].contains(&topic) && !topic.starts_with("__")
 }
 
 impl World<'_> {
@@ -344,6 +344,34 @@ impl World<'_> {
             &format!("--reassignment-json-file {file} {action}"),
         )
         .map(drop)
+    }
+
+    /// Makes a broker the preferred leader of the partitions of `topics` that it has a replica of.
+    pub(crate) fn prefer_leader(
+        &mut self,
+        broker: i32,
+        topics: &[&str],
+    ) -> Result<Option<ProcessId>> {
+        let image = self.checker.image();
+        let mut plans = Vec::new();
+        for topic in topics.iter().filter_map(|name| image.topics.topic(name)) {
+            for (index, partition) in &topic.partitions {
+                let mut replicas = partition.replicas.clone();
+                replicas.shared_sort_by_key(|&id| id != broker);
+                if replicas[0] == broker {
+                    plans.push(
+                        json!({ "topic": topic.name, "partition": index, "replicas": replicas }),
+                    );
+                }
+            }
+        }
+        if plans.is_empty() {
+            return Ok(None);
+        }
+
+        let file = self.file(&plans)?;
+        let options = format!("--reassignment-json-file {file} --execute --additional");
+        self.ask("reassign-partitions", &options).map(Some)
     }
 
     /// Moves a machine's replicas of `partitions` to another of its disks.

@@ -7,7 +7,9 @@ use ottla_wire::common::uuid::Uuid;
 use crate::chance::pick;
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
-use crate::load::{DELIVERY_COUNT_LIMIT, INPUT_TOPIC, OUTPUT_TOPIC, Role, SMALL_FETCH_BYTES};
+use crate::load::{
+    DELIVERY_COUNT_LIMIT, INPUT_TOPIC, OUTPUT_TOPIC, Role, SMALL_FETCH_BYTES, TABLE_TOPIC,
+};
 use crate::store::{STORE, STORE_PORT};
 
 pub(crate) const BROKER_PORT: u16 = 9092;
@@ -23,7 +25,7 @@ pub(crate) struct Topic {
     pub(crate) config: Option<&'static str>,
 }
 
-pub(crate) const TOPICS: [Topic; 6] = [
+pub(crate) const TOPICS: [Topic; 7] = [
     Topic {
         name: INPUT_TOPIC,
         partitions: 2,
@@ -59,6 +61,12 @@ pub(crate) const TOPICS: [Topic; 6] = [
         partitions: 1,
         replication_factor: 1,
         config: None,
+    },
+    Topic {
+        name: TABLE_TOPIC,
+        partitions: 1,
+        replication_factor: 3,
+        config: Some("cleanup.policy=compact"),
     },
 ];
 
@@ -251,10 +259,41 @@ impl ClusterPlan {
     pub(crate) fn add_tiering(&mut self, random: &mut Random) {
         self.tiering = Some(Tiering::new(random, self.first_offset));
         // Shorter rolls waste time on fault-free uploads; longer ones rarely overlap a fault.
+        self.clamp_setting("log.roll.ms", 3000, 8000);
+    }
+
+    /// Adds the updater, and makes markers and tombstones expire within seconds.
+    pub(crate) fn add_absences(&mut self, random: &mut Random) {
+        self.clients.push(Role::Updater);
+        self.clamp_setting("log.roll.ms", 0, 3000);
+        self.clamp_setting("log.cleaner.backoff.ms", 0, 3000);
+        // One is below `replica.lag.time.max.ms`, and the other above it, as by default.
+        let retention_ms = pick(random, &[2000, 10_000]);
         self.settings
-            .iter_mut()
-            .filter(|(name, _)| *name == "log.roll.ms")
-            .for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
+            .push(("log.cleaner.delete.retention.ms", retention_ms));
+
+        // Expiry deletes keys of `__transaction_state`, but also replaces an ID that is stuck.
+        if random.one_in(2) {
+            self.settings.extend([
+                ("transactional.id.expiration.ms", 20_000),
+                (
+                    "transaction.remove.expired.transaction.cleanup.interval.ms",
+                    3000,
+                ),
+            ]);
+        }
+    }
+
+    pub(crate) fn has_absences(&self) -> bool {
+        self.clients.contains(&Role::Updater)
+    }
+
+    fn clamp_setting(&mut self, setting: &str, min: u64, max: u64) {
+        for (name, value) in &mut self.settings {
+            if *name == setting {
+                *value = (*value).clamp(min, max);
+            }
+        }
     }
 
     /// Returns whether a node may take a disk in this state offline until a restart.

@@ -101,7 +101,15 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
         .tempdir_in(parent.canonicalize()?)?;
     let is_tiered = options.tiered == TieredRuns::Always
         || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
-    let mut world = World::new(seed, is_tiered, &options.programs, root.path());
+    // The seeds 2, 3, 6, 7 and so on, so that only half of them have a balancer that acts.
+    let has_absences = seed % 4 >= 2 || options.focus == Some(Fault::LongAbsence);
+    let mut world = World::new(
+        seed,
+        is_tiered,
+        has_absences,
+        &options.programs,
+        root.path(),
+    );
     let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus)
         .err()
         .map(|error| match error.downcast::<Violation>() {

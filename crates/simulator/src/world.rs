@@ -94,6 +94,7 @@ impl<'a> World<'a> {
     pub(crate) fn new(
         seed: u64,
         is_tiered: bool,
+        has_absences: bool,
         programs: &'a Programs,
         root: &Path,
     ) -> World<'a> {
@@ -109,6 +110,9 @@ impl<'a> World<'a> {
         if is_tiered {
             plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
+        }
+        if has_absences {
+            plan.add_absences(&mut random);
         }
         let store = Store::new(Random::new(!seed));
         World {

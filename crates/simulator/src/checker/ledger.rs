@@ -4,11 +4,11 @@
 //! records are adopted. The violation is evaluated after the cluster converges, because an election
 //! that permits the loss may not have been observed yet.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::objects::RemoteObjects;
 use super::retention::Retention;
-use super::segments::{Record, RecordKind, Records};
+use super::segments::{Record, RecordKind, Records, first_marker, visible_records};
 use crate::violation::Violation;
 
 #[derive(Default)]
@@ -28,6 +28,9 @@ pub(super) struct ReferenceLog {
     pub(super) compactable_below: i64,
     /// Offsets that compaction may have removed because of newer records that were later lost.
     pub(super) superseded: BTreeSet<i64>,
+    /// The end of the log after the last permitted loss. Below it, replicas may have compacted by
+    /// markers and tombstones that were lost.
+    pub(super) exact_from: i64,
     /// The first suspected violation since the cluster last converged.
     pub(super) suspect_violation: Option<Violation>,
     /// Whether an election since the last convergence could lose records in Apache Kafka too.
@@ -79,11 +82,9 @@ impl ReferenceLog {
         let is_compacted = || match record.kind {
             RecordKind::Plain => record.value.is_none() || is_replaced(),
             RecordKind::Transactional(producer_id) => {
-                first_transaction_outcome(
-                    self.records.range(offset..).chain(replica.range(offset..)),
-                    producer_id,
-                ) == Some(false)
-                    || is_replaced()
+                let later = self.records.range(offset..).chain(replica.range(offset..));
+                let is_aborted = matches!(first_marker(later, producer_id), Some((_, false)));
+                is_aborted || record.value.is_none() || is_replaced()
             }
             RecordKind::Marker { .. } => true,
         };
@@ -148,6 +149,7 @@ impl ReferenceLog {
             self.end(),
             leader.last_key_value().map_or(0, |(last, _)| last + 1),
         );
+        self.exact_from = end;
         let mut served = leader.range(self.log_start_offset..);
         let first_other = served
             .find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
@@ -182,25 +184,7 @@ impl ReferenceLog {
 
     /// Returns the records that a `read_committed` consumer sees.
     pub(super) fn visible(&self) -> BTreeMap<i64, &Record> {
-        let mut visible = BTreeMap::new();
-        let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
-        for (&offset, record) in &self.records {
-            match record.kind {
-                RecordKind::Plain => visible.extend([(offset, record)]),
-                RecordKind::Transactional(producer_id) => {
-                    open.entry(producer_id).or_default().push((offset, record))
-                }
-                RecordKind::Marker {
-                    producer_id,
-                    commits,
-                } => visible.extend(
-                    open.remove(&producer_id)
-                        .filter(|_| commits)
-                        .unwrap_or_default(),
-                ),
-            }
-        }
-        visible
+        visible_records(&self.records)
     }
 
     /// Returns the offset of a visible record whose value occurs at an earlier offset too.
@@ -210,23 +194,9 @@ impl ReferenceLog {
         // state.
         self.visible()
             .range(self.deletable_below..)
-            .find(|(_, record)| !seen.insert(&record.value))
+            .find(|(_, record)| record.value.is_some() && !seen.insert(&record.value))
             .map(|(&offset, _)| offset)
     }
-}
-
-/// Returns how the first transaction of a producer in these records ends.
-pub(super) fn first_transaction_outcome<'a>(
-    mut records: impl Iterator<Item = (&'a i64, &'a Record)>,
-    of: i64,
-) -> Option<bool> {
-    records.find_map(|(_, record)| match record.kind {
-        RecordKind::Marker {
-            producer_id,
-            commits,
-        } if producer_id == of => Some(commits),
-        _ => None,
-    })
 }
 
 #[cfg(test)]

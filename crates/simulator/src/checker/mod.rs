@@ -5,6 +5,7 @@
 //! and in-sync replica to have them.
 
 pub(crate) mod balancer;
+mod compaction;
 pub(crate) mod elections;
 pub(crate) mod files;
 mod ledger;
@@ -860,13 +861,17 @@ impl InvariantChecker {
 
     fn check_replica(&mut self, node: &Node, key: PartitionKey) {
         let replica = self.replica(node, key, 0);
-        if let Some(ledger) = self.ledgers.get_mut(&key)
-            && let Some((_, _, detail)) = ledger.find_mismatch(&replica, 0, i64::MAX)
+        let Some(ledger) = self.ledgers.get_mut(&key) else {
+            return;
+        };
+
+        let mismatch = ledger
+            .find_mismatch(&replica, 0, i64::MAX)
+            .map(|(_, _, detail)| ("isr_has_the_committed_records", detail));
+        if let Some((invariant, detail)) =
+            mismatch.or_else(|| ledger.find_outdated_record(&replica))
         {
-            ledger.suspect_violation(
-                "isr_has_the_committed_records",
-                format!("node {} {detail}", node.id),
-            );
+            ledger.suspect_violation(invariant, format!("node {} {detail}", node.id));
         }
     }
 

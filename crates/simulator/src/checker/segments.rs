@@ -1,6 +1,6 @@
 //! Reads a log from its files, independently of the broker's code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -30,6 +30,43 @@ pub(super) struct Record {
 }
 
 pub(super) type Records = BTreeMap<i64, Record>;
+
+/// Returns the records that a `read_committed` consumer sees.
+pub(super) fn visible_records(records: &Records) -> BTreeMap<i64, &Record> {
+    let mut visible = BTreeMap::new();
+    let mut open: HashMap<i64, Vec<(i64, &Record)>> = HashMap::new();
+    for (&offset, record) in records {
+        match record.kind {
+            RecordKind::Plain => visible.extend([(offset, record)]),
+            RecordKind::Transactional(producer_id) => {
+                open.entry(producer_id).or_default().push((offset, record))
+            }
+            RecordKind::Marker {
+                producer_id,
+                commits,
+            } => visible.extend(
+                open.remove(&producer_id)
+                    .filter(|_| commits)
+                    .unwrap_or_default(),
+            ),
+        }
+    }
+    visible
+}
+
+/// Returns the offset of a producer's first marker in these records, and whether it commits.
+pub(super) fn first_marker<'a>(
+    mut records: impl Iterator<Item = (&'a i64, &'a Record)>,
+    of: i64,
+) -> Option<(i64, bool)> {
+    records.find_map(|(&offset, record)| match record.kind {
+        RecordKind::Marker {
+            producer_id,
+            commits,
+        } if producer_id == of => Some((offset, commits)),
+        _ => None,
+    })
+}
 
 /// Returns the valid batches ending at or after `from`, keyed by base offset. Each segment is read
 /// up to its first invalid batch, and incomplete compacted segments are skipped. Injected `damage`

@@ -16,11 +16,11 @@ use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::codec::Message;
 use ottla_wire::protocol::messages::RemoteLogSegmentMetadataUpdateRecord;
 
-use super::ledger::{ReferenceLog, first_transaction_outcome};
+use super::ledger::ReferenceLog;
 use super::retention::Limits;
-use super::segments::{self, RecordKind, Records};
+use super::segments::{self, RecordKind, Records, first_marker};
 use super::{InvariantChecker, Node, PartitionKey, objects};
-use crate::load::REMOTE_METADATA;
+use crate::load::{REMOTE_METADATA, TABLE_TOPIC};
 use crate::violation::{Violation, require};
 
 /// The bucket prefixes for a cluster's ownership marker and its backups.
@@ -169,8 +169,27 @@ impl ReferenceLog {
                     format!("node {node} serves {record:?} at {offset}"),
                 );
             }
-            let (RecordKind::Transactional(producer_id), Some(aborted)) = (record.kind, aborted)
-            else {
+        }
+        if let Some(aborted) = aborted {
+            self.check_aborted_transactions(node, &read, aborted);
+        }
+    }
+
+    /// Checks that a `read_committed` consumer drops exactly the aborted records of a response.
+    fn check_aborted_transactions(
+        &mut self,
+        node: i32,
+        read: &Records,
+        aborted: &AbortedTransactions,
+    ) {
+        // Only compaction makes the records before a loss uncertain.
+        let from = if self.compactable_below > 0 {
+            self.exact_from
+        } else {
+            0
+        };
+        for (&offset, record) in read.range(from..) {
+            let RecordKind::Transactional(producer_id) = record.kind else {
                 continue;
             };
             // A consumer skips an aborted transaction from its first offset up to the abort marker.
@@ -187,9 +206,8 @@ impl ReferenceLog {
             let is_dropped = aborted
                 .iter()
                 .any(|&(of, first)| of == producer_id && lasts(first));
-            if first_transaction_outcome(self.records.range(offset..), producer_id)
-                == Some(is_dropped)
-            {
+            let marker = first_marker(self.records.range(offset..), producer_id);
+            if marker.is_some_and(|(_, commits)| commits == is_dropped) {
                 return self.suspect_violation(
                     "aborted_records_stay_hidden",
                     format!("node {node} names {aborted:?}, which is wrong for {offset}"),
@@ -393,6 +411,15 @@ impl InvariantChecker {
             if aborted.is_some_and(|aborted| !aborted.is_empty()) {
                 self.record_coverage("remote reads with aborted transactions");
             }
+        } else if let Some(aborted) = aborted
+            && let Some(ledger) = self.ledgers.get_mut(&key)
+            && ledger.topic == TABLE_TOPIC
+        {
+            let read = Batches::new(batches)
+                .map_while(Result::ok)
+                .flat_map(|batch| segments::decode_records(&batches.slice_ref(batch.bytes())))
+                .collect();
+            ledger.check_aborted_transactions(node.id, &read, aborted);
         }
     }
 

@@ -7,6 +7,7 @@ mod provisioner;
 mod reader;
 mod recovery;
 mod share_consumer;
+mod updater;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -27,7 +28,11 @@ pub(crate) use self::recovery::ABORTED_SUFFIX;
 pub(crate) const INPUT_TOPIC: &str = "input";
 pub(crate) const OUTPUT_TOPIC: &str = "output";
 
+/// A compacted topic that is written in transactions, and whose keys get deleted.
+pub(crate) const TABLE_TOPIC: &str = "table";
+
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(crate) const READER_GROUP: &str = "readers";
 pub(crate) const COPIER_GROUP: &str = "copiers";
@@ -69,6 +74,8 @@ pub(crate) enum Role {
     Copier(u8),
     /// Reads [`INPUT_TOPIC`] in a share group, and accepts or releases each record.
     Sharer,
+    /// Writes and deletes the keys of [`TABLE_TOPIC`] in transactions.
+    Updater,
     /// Reads all topics from their beginning for a few seconds, and exits.
     Latecomer,
     /// Sends a few batches that may be malformed, and exits.
@@ -211,6 +218,7 @@ impl ClientTask {
                     Role::Reader => reader::read(&self).await,
                     Role::Copier(number) => copier::copy(&self, number).await,
                     Role::Sharer => share_consumer::run_share_consumer(&self).await,
+                    Role::Updater => updater::update_table(&self).await,
                     Role::Latecomer => reader::catch_up(&self).await,
                     Role::Forger => malformed_producer::send_malformed_batches(&self).await,
                     Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
@@ -227,6 +235,16 @@ impl ClientTask {
 
 pub(crate) fn copier_id(number: u8) -> String {
     format!("copier-{number}")
+}
+
+/// Returns the updater's transactional IDs. There are enough for some to stay unused for long.
+pub(crate) fn updater_ids() -> Vec<String> {
+    (1..=5).map(|number| format!("updater-{number}")).collect()
+}
+
+/// Returns whether the writer produces to a topic. The others are written in transactions.
+pub(crate) fn is_written_by_writer(topic: &str) -> bool {
+    topic != OUTPUT_TOPIC && topic != TABLE_TOPIC
 }
 
 /// Returns the groups in which a transactional ID stores offsets without consuming. Their hash

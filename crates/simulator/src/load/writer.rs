@@ -9,7 +9,7 @@ use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
 use super::{
-    ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, pause,
+    ClientTask, INPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, is_written_by_writer, pause,
 };
 
 pub(super) async fn write(task: ClientTask) -> Result<()> {
@@ -17,7 +17,7 @@ pub(super) async fn write(task: ClientTask) -> Result<()> {
     for (topic, partitions) in task
         .topics
         .iter()
-        .filter(|(topic, _)| topic != OUTPUT_TOPIC)
+        .filter(|(topic, _)| is_written_by_writer(topic))
     {
         writers.spawn(write_topic(task.clone(), topic.clone(), *partitions));
     }

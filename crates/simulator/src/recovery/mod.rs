@@ -16,6 +16,7 @@ use crate::faults::{active_machines, wait_random_time};
 use crate::kernel::{MILLISECOND, ProcessExit, ProcessId, SECOND};
 use crate::load::{
     COPIER_GROUP, OFFSETS_TOPIC, READER_GROUP, RecordPosition, Role, SHARE_GROUP, copier_id,
+    updater_ids,
 };
 use crate::plan::TOPICS;
 use crate::violation::Violation;
@@ -79,9 +80,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     world.run_for(SECOND)?;
 
     if let Some(violation) = run_clients(world)? {
-        // Report data loss first, since it is the likelier root cause.
-        let cause = world.checker.suspected_violation().unwrap_or(violation);
-        return Err(health::add_verdict(world, cause)?.into());
+        return fail(world, violation);
     }
     health::check_working_cluster(world)?;
     check_invariants(world)?;
@@ -89,6 +88,21 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     toggle_topic_configs(world, &limits)?;
     world.log_event("recovery", "has ended");
     Ok(())
+}
+
+/// Checks only that no last stable offset is stuck.
+pub(crate) fn check_stable_offsets(world: &mut World<'_>) -> Result<()> {
+    match await_stable_offsets(world)? {
+        Some(violation) => fail(world, violation),
+        None => Ok(()),
+    }
+}
+
+/// Ends the history because a client cannot work.
+fn fail(world: &mut World<'_>, violation: Violation) -> Result<()> {
+    // Report data loss first, since it is the likelier root cause.
+    let cause = world.checker.suspected_violation().unwrap_or(violation);
+    Err(health::add_verdict(world, cause)?.into())
 }
 
 /// A topic, and the name and value of one of its configs.
@@ -133,6 +147,10 @@ fn run_clients(world: &mut World<'_>) -> Result<Option<Violation>> {
             Role::Reader => consumers.push((Role::RecoveryReader, READER_GROUP.to_owned())),
             Role::Sharer => consumers.push((Role::RecoverySharer, SHARE_GROUP.to_owned())),
             Role::Copier(number) => producers.push((Role::RecoveryTransactor, copier_id(number))),
+            Role::Updater => {
+                let ids = updater_ids().into_iter();
+                producers.extend(ids.map(|id| (Role::RecoveryTransactor, id)));
+            }
             _ => {}
         }
     }
@@ -149,7 +167,7 @@ fn run_clients(world: &mut World<'_>) -> Result<Option<Violation>> {
 
     let mut violation = wait_for(world, |world| find_stuck_producer(world, &producers))?;
     if violation.is_none() {
-        violation = check_stable_offsets(world)?;
+        violation = await_stable_offsets(world)?;
     }
     if violation.is_none() {
         violation = check_acknowledged_records(world, &producers, &consumers)?;
@@ -213,7 +231,7 @@ fn find_stuck_producer(world: &World<'_>, producers: &[Client]) -> Option<Violat
 }
 
 /// Waits until every transaction that is open now has ended, also in `__consumer_offsets`.
-pub(crate) fn check_stable_offsets(world: &mut World<'_>) -> Result<Option<Violation>> {
+fn await_stable_offsets(world: &mut World<'_>) -> Result<Option<Violation>> {
     let mut topics = topics();
     if let Some(offsets) = world.checker.image().topics.topic(OFFSETS_TOPIC) {
         topics.push((OFFSETS_TOPIC.to_owned(), offsets.partitions.len() as i32));
