@@ -76,7 +76,6 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
                 .all(|&index| world.machines[index].is_ready())
         {
             world.reclaim_bucket()?;
-            world.elect_after_min_isr_change()?;
         }
         world.run_for(100 * MILLISECOND)?;
     }
@@ -85,7 +84,6 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         service::probe_availability(world, &[], 0)?;
     }
     world.log_event("cure", "the cluster is calm");
-    world.min_isr_changes.clear();
     check_invariants(world)?;
     world.undo_damage(|_, _, _| true)?;
     let image = world.checker.image();

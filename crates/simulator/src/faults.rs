@@ -615,7 +615,6 @@ impl FaultRound {
         pair.truncate(2);
         world.assign(topic, partition, &pair)?;
         world.set(topic, "min.insync.replicas=1")?;
-        world.min_isr_changes.insert(topic.to_owned());
         world.run_for(2 * SECOND)?;
         let image = world.checker.image();
         let machines: Vec<usize> = pair

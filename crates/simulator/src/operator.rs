@@ -414,43 +414,11 @@ impl World<'_> {
     }
 
     pub(crate) fn elect(&mut self, is_unclean: bool) -> Result<ProcessId> {
-        if is_unclean {
-            self.checker.unclean_elections.insert(None);
-        }
+        self.checker.is_unclean_election_requested |= is_unclean;
         let kind = if is_unclean { "unclean" } else { "preferred" };
         self.ask(
             "leader-election",
             &format!("--election-type {kind} --all-topic-partitions"),
         )
-    }
-
-    /// Elects leaders for the partitions that were offline when their `min.insync.replicas`
-    /// changed. As in Kafka, that change clears the eligible replicas and the last known leader.
-    pub(crate) fn elect_after_min_isr_change(&mut self) -> Result<()> {
-        let image = self.checker.image();
-        for topic in self
-            .min_isr_changes
-            .clone()
-            .iter()
-            .filter_map(|name| image.topics.topic(name))
-        {
-            for (index, partition) in &topic.partitions {
-                if partition.isr.is_empty()
-                    && partition.elr.is_empty()
-                    && partition.last_known_elr.is_empty()
-                {
-                    let target = (topic.name.clone(), *index);
-                    self.checker.unclean_elections.insert(Some(target));
-                    self.ask(
-                        "leader-election",
-                        &format!(
-                            "--election-type unclean --topic {} --partition {index}",
-                            topic.name
-                        ),
-                    )?;
-                }
-            }
-        }
-        Ok(())
     }
 }

@@ -59,8 +59,6 @@ pub(crate) struct World<'a> {
     pub(crate) tools: BTreeMap<ProcessId, (Option<ProcessExit>, String)>,
     /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
-    /// The topics whose `min.insync.replicas` has changed since the cluster last converged.
-    pub(crate) min_isr_changes: BTreeSet<String>,
     /// Whether a file was ever corrupted or made unreadable.
     pub(crate) was_damaged: bool,
     pub(crate) programs: &'a Programs,
@@ -126,7 +124,6 @@ impl<'a> World<'a> {
             triggers,
             tools,
             takeover: None,
-            min_isr_changes: BTreeSet::new(),
             was_damaged: false,
             programs,
             root,

@@ -25,7 +25,7 @@ pub(crate) struct Candidate {
 /// An election of a replica that was neither in the ISR nor in the ELR.
 struct Election {
     key: PartitionKey,
-    last_leader: i32,
+    last_leader: Option<i32>,
     result: PartitionRegistration,
     time_ms: i64,
     /// The brokers that had been unfenced for long enough to report their logs.
@@ -39,10 +39,11 @@ pub(super) struct Elections {
     unchecked: Vec<Election>,
 }
 
-/// Returns the leader of a partition, or else the last one.
-pub(super) fn last_known_leader(partition: &PartitionRegistration) -> i32 {
-    let last_known = partition.last_known_elr.first();
-    last_known.copied().unwrap_or(partition.leader)
+/// Returns the leader of a partition, or else the last one. A change of `min.insync.replicas` makes
+/// the controller forget it.
+pub(super) fn last_known_leader(partition: &PartitionRegistration) -> Option<i32> {
+    let leader = partition.has_leader().then_some(partition.leader);
+    leader.or(partition.last_known_elr.first().copied())
 }
 
 impl Elections {
@@ -174,10 +175,11 @@ impl InvariantChecker {
         for (id, log) in &logs {
             let has_reported = election.unfenced.contains(id)
                 && candidates[id].reachable_since_ms + REPORTING_TIME_MS <= election.time_ms;
-            let has_diverged = logs
-                .get(&election.last_leader)
-                .is_none_or(|last_leaders| log.diverges_from(last_leaders));
-            let counts = *id == election.last_leader || (has_reported && !has_diverged);
+            let has_diverged = election.last_leader.is_some_and(|last_leader| {
+                logs.get(&last_leader)
+                    .is_none_or(|last_leaders| log.diverges_from(last_leaders))
+            });
+            let counts = Some(*id) == election.last_leader || (has_reported && !has_diverged);
             require!(
                 !(counts && log.is_more_complete_than(elected)),
                 "the_most_complete_log_leads",

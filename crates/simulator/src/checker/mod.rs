@@ -103,9 +103,8 @@ pub(crate) struct InvariantChecker {
     fetchers: BTreeMap<(i32, i64), ProcessId>,
     /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
     harmed_replicas: Vec<(i32, String, i32)>,
-    /// The partitions for which an unclean election was requested since the cluster last converged.
-    /// `None` stands for all.
-    pub(crate) unclean_elections: BTreeSet<Option<(String, i32)>>,
+    /// Whether the operator has asked for unclean elections since the cluster last converged.
+    pub(crate) is_unclean_election_requested: bool,
     /// The brokers that stopped cleanly and have not registered since.
     pub(crate) stopped_cleanly: BTreeSet<i32>,
     /// Whether the object store or a connection to it had a fault since the cluster last converged.
@@ -214,7 +213,7 @@ impl InvariantChecker {
             unlisted: BTreeSet::new(),
             fetchers: BTreeMap::new(),
             harmed_replicas: Vec::new(),
-            unclean_elections: BTreeSet::new(),
+            is_unclean_election_requested: false,
             stopped_cleanly: BTreeSet::new(),
             store_was_disturbed: false,
             unknown_objects: BTreeSet::new(),
@@ -613,8 +612,7 @@ impl InvariantChecker {
                         .map(|&id| ((topic.id, index), id)),
                 );
                 self.had_unclean_election |= is_unclean_election(old, new);
-                if is_unclean_election(old, new) && !self.is_election_requested(&topic.name, index)
-                {
+                if is_unclean_election(old, new) && !self.is_unclean_election_requested {
                     let time_ms = after.provenance.timestamp_ms;
                     self.elections.add((topic.id, index), old, new, time_ms);
                 }
@@ -626,12 +624,6 @@ impl InvariantChecker {
             }
         }
         Ok(())
-    }
-
-    fn is_election_requested(&self, topic: &str, index: i32) -> bool {
-        [None, Some((topic.to_owned(), index))]
-            .iter()
-            .any(|target| self.unclean_elections.contains(target))
     }
 
     /// Returns whether this partition change is allowed to lose committed records.
@@ -660,15 +652,18 @@ impl InvariantChecker {
                     .get(&id)
                     .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
         };
-        let is_requested = self.is_election_requested(topic, index);
+        let is_requested = self.is_unclean_election_requested;
         let may_lack_records = if replaces_recreated_replica(image, old, new) {
             // The most complete log must win, so a record is lost only with all its copies.
             let copies = MIN_INSYNC_REPLICAS.min(old.replicas.len() - old.adding_replicas.len());
             is_requested || old.replicas.iter().filter(|&&id| has_lost_data(id)).count() >= copies
         } else if is_unclean {
             // The elected log must be as complete as the last leader's, but may be damaged.
-            has_lost_data(last_known_leader(old))
-                || self.is_replica_damaged(new.leader, topic, index)
+            let is_incomplete = match last_known_leader(old) {
+                Some(id) => has_lost_data(id),
+                None => old.replicas.iter().any(|&id| has_lost_data(id)),
+            };
+            is_incomplete || self.is_replica_damaged(new.leader, topic, index)
         } else {
             has_lost_data(new.leader)
         };
@@ -961,7 +956,7 @@ impl InvariantChecker {
         self.amnesia.clear();
         self.unlisted.clear();
         self.harmed_replicas.clear();
-        self.unclean_elections.clear();
+        self.is_unclean_election_requested = false;
         self.store_was_disturbed = false;
         Ok(())
     }
