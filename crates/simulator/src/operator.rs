@@ -234,15 +234,17 @@ impl World<'_> {
         self.set(topic, &configs)
     }
 
+    /// Returns whether a permitted loss has cost the cluster its bucket ownership token.
+    pub(crate) fn has_lost_bucket(&self) -> bool {
+        let owner_partition = format!("{REMOTE_OWNER_TOPIC}-0");
+        self.takeover.is_some() && self.checker.permitted_losses().contains(&owner_partition)
+    }
+
     /// Applies the takeover config that a cluster suggests when it has lost its bucket ownership
     /// token. This must be necessary only after a permitted data loss.
     pub(crate) fn reclaim_bucket(&mut self) -> Result<()> {
-        if let Some(config) = self.takeover.take()
-            && self
-                .checker
-                .permitted_losses()
-                .contains(&format!("{REMOTE_OWNER_TOPIC}-0"))
-        {
+        let has_lost_bucket = self.has_lost_bucket();
+        if let Some(config) = self.takeover.take().filter(|_| has_lost_bucket) {
             self.checker.record_coverage("takeovers of the store");
             self.ask(
                 "configs",

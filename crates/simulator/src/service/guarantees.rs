@@ -255,12 +255,14 @@ impl<'a> ClusterHealth<'a> {
         duties.into_iter().filter_map(debt).collect()
     }
 
-    /// Returns whether the object store is healthy and its metadata topics must be available.
+    /// Returns whether the object store is healthy and owned, and its metadata topics must be
+    /// available.
     fn is_store_available(&self, has_quorum: bool) -> bool {
         let mut topics = TIERING_TOPICS
             .into_iter()
             .filter_map(|name| self.image.topics.topic(name));
         self.world.store.illnesses.is_empty()
+            && !self.world.has_lost_bucket()
             && topics.all(|topic| {
                 topic.partitions.iter().all(|(&index, partition)| {
                     let (name, key) = (format!("{}-{index}", topic.name), (topic.id, index));
