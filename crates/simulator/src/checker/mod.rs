@@ -13,6 +13,7 @@ mod metadata;
 mod objects;
 mod reports;
 mod retention;
+mod retries;
 pub(crate) mod segments;
 mod sessions;
 mod shares;
@@ -92,6 +93,8 @@ pub(crate) struct InvariantChecker {
     to_keep: Vec<(ProcessId, PartitionKey, i64, Record)>,
     /// The offset of the last committed record that each broker had at its start.
     at_start: BTreeMap<(i32, PartitionKey), i64>,
+    /// The end offset of each broker's logs at its start.
+    ends_at_start: BTreeMap<(i32, PartitionKey), i64>,
     /// Replicas that have joined the ISR and were not checked yet.
     joined: Vec<(PartitionKey, i32)>,
     /// Whether the brokers fsync every append.
@@ -207,6 +210,7 @@ impl InvariantChecker {
             last_watermarks: BTreeMap::new(),
             to_keep: Vec::new(),
             at_start: BTreeMap::new(),
+            ends_at_start: BTreeMap::new(),
             joined: Vec::new(),
             syncs_all,
             amnesia: BTreeMap::new(),
@@ -454,7 +458,7 @@ impl InvariantChecker {
                     }
                     self.committed(node, key, offset);
                 }
-                Observation::Acknowledged {
+                Observation::Produced {
                     topic,
                     topic_id,
                     partition,
@@ -470,7 +474,10 @@ impl InvariantChecker {
                         key.1 == partition && (key.0 == topic_id || is_held(key, ledger))
                     });
                     if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
-                        self.acknowledged(node, key, base_offset, &batch);
+                        match base_offset {
+                            Some(offset) => self.acknowledged(node, key, offset, &batch),
+                            None => self.on_out_of_order(node, key, &batch),
+                        }
                     }
                 }
             }

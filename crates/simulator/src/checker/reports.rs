@@ -190,7 +190,11 @@ impl ClientReports {
                 "readers_skip_nothing",
                 "{topic}-{partition}: {skipped:?}"
             );
-            let duplicate = ledger.duplicate();
+            let duplicate = if topic == OUTPUT_TOPIC {
+                find_extra_copy(ledger, ledgers)
+            } else {
+                ledger.duplicate()
+            };
             require!(
                 duplicate.is_none(),
                 "exactly_once",
@@ -243,6 +247,24 @@ fn offsets(places: &BTreeSet<RecordPosition>, ledger: &ReferenceLog) -> BTreeSet
         .range(place(0)..place(i64::MAX))
         .map(|place| place.offset)
         .collect()
+}
+
+/// Returns the offset of a value that the output has repeated more often than the input.
+fn find_extra_copy(output: &ReferenceLog, ledgers: &[&ReferenceLog]) -> Option<i64> {
+    let mut originals: BTreeMap<_, usize> = BTreeMap::new();
+    for input in ledgers.iter().filter(|ledger| ledger.topic == INPUT_TOPIC) {
+        for record in input.visible().into_values() {
+            *originals.entry(&record.value).or_default() += 1;
+        }
+    }
+
+    let mut copies: BTreeMap<_, usize> = BTreeMap::new();
+    output.visible().into_iter().find_map(|(offset, record)| {
+        let count = copies.entry(&record.value).or_default();
+        *count += 1;
+        // The availability probes write to the output directly.
+        (*count > originals.get(&record.value).copied().unwrap_or(1)).then_some(offset)
+    })
 }
 
 /// Returns an acknowledged record that a partition does not have exactly once, at its offset.

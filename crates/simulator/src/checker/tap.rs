@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{decode_request_header, decode_response_header};
 use ottla_wire::protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, ShareFetchRequest,
@@ -36,12 +37,13 @@ pub(super) enum Observation {
         offset: i64,
         log_start_offset: i64,
     },
-    /// A produce was acknowledged. The topic is given by name or ID, depending on the API version.
-    Acknowledged {
+    /// A produce was answered. The topic is given by name or ID, depending on the API version.
+    Produced {
         topic: String,
         topic_id: Uuid,
         partition: i32,
-        base_offset: i64,
+        /// `None` if the batch was rejected for its sequence number.
+        base_offset: Option<i64>,
         batch: Bytes,
     },
     /// The sender issued a replica fetch with this broker id and broker epoch.
@@ -279,11 +281,12 @@ fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result
             .topic_data
             .iter()
             .filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
-        for answer in topic
-            .partition_responses
-            .iter()
-            .filter(|answer| answer.error_code == 0)
-        {
+        for answer in &topic.partition_responses {
+            let base_offset = match ErrorCode::from_code(answer.error_code) {
+                ErrorCode::None => Some(answer.base_offset),
+                ErrorCode::OutOfOrderSequenceNumber => None,
+                _ => continue,
+            };
             let data = asked
                 .clone()
                 .flat_map(|asked| &asked.partition_data)
@@ -292,11 +295,11 @@ fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result
                 .and_then(|data| data.records.as_ref()?.as_bytes().cloned())
                 .context("an answer to no batch")?;
             let (topic, topic_id) = (topic.name.clone(), topic.topic_id);
-            claims.push(Observation::Acknowledged {
+            claims.push(Observation::Produced {
                 topic,
                 topic_id,
                 partition: answer.index,
-                base_offset: answer.base_offset,
+                base_offset,
                 batch,
             });
         }
