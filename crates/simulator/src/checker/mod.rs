@@ -106,6 +106,9 @@ pub(crate) struct InvariantChecker {
     fetchers: BTreeMap<(i32, i64), ProcessId>,
     /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
     harmed_replicas: Vec<(i32, String, i32)>,
+    /// The offsets of the DeleteRecords requests since the cluster last converged. They name their
+    /// topic, so a retry also applies to one that was created again.
+    requested_deletions: BTreeMap<(String, i32), i64>,
     /// Whether the operator has asked for unclean elections since the cluster last converged.
     pub(crate) is_unclean_election_requested: bool,
     /// The brokers that stopped cleanly and have not registered since.
@@ -217,6 +220,7 @@ impl InvariantChecker {
             unlisted: BTreeSet::new(),
             fetchers: BTreeMap::new(),
             harmed_replicas: Vec::new(),
+            requested_deletions: BTreeMap::new(),
             is_unclean_election_requested: false,
             stopped_cleanly: BTreeSet::new(),
             store_was_disturbed: false,
@@ -331,9 +335,12 @@ impl InvariantChecker {
     }
 
     pub(crate) fn allow_deletion(&mut self, key: PartitionKey, below: i64) {
-        self.ledgers
-            .entry(key)
-            .and_modify(|ledger| ledger.deletable_below = ledger.deletable_below.max(below));
+        if let Some(ledger) = self.ledgers.get_mut(&key) {
+            ledger.deletable_below = ledger.deletable_below.max(below);
+            let name = (ledger.topic.clone(), ledger.partition);
+            let requested = self.requested_deletions.entry(name).or_default();
+            *requested = below.max(*requested);
+        }
     }
 
     /// Inspects sent bytes, and returns whether they request a snapshot. `node` is the sender, if
@@ -705,6 +712,11 @@ impl InvariantChecker {
                 let new = || ReferenceLog {
                     topic: topic.name.clone(),
                     partition,
+                    deletable_below: self
+                        .requested_deletions
+                        .get(&(topic.name.clone(), partition))
+                        .copied()
+                        .unwrap_or(0),
                     ..Default::default()
                 };
                 let ledger = self
@@ -963,6 +975,7 @@ impl InvariantChecker {
         self.amnesia.clear();
         self.unlisted.clear();
         self.harmed_replicas.clear();
+        self.requested_deletions.clear();
         self.is_unclean_election_requested = false;
         self.store_was_disturbed = false;
         Ok(())
