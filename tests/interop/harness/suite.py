@@ -153,10 +153,11 @@ class Suite:
 
     @made_once
     def system_packages(self) -> None:
-        """Installs kcat, libfaketime, zsh, fish, ip and iptables, if this is root on Debian."""
+        """Installs kcat, libfaketime, zsh, fish, ip, iptables and mkfs, if this is root on Debian."""
         if shutil.which("apt-get") and not os.geteuid():
             sh("apt-get", "update", "-q")
-            sh("apt-get", "install", "-y", "-q", "kcat", "faketime", "zsh", "fish", "iproute2", "iptables")
+            packages = ["kcat", "faketime", "zsh", "fish", "iproute2", "iptables", "e2fsprogs", "xfsprogs"]
+            sh("apt-get", "install", "-y", "-q", *packages)
 
     def need_java(self) -> None:
         self.kafka(KAFKA_VERSION)
