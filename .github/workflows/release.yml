@@ -121,7 +121,7 @@ jobs:
       - run: >-
           packaging/release ${EARLIER:+--earlier "$EARLIER"}
           --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"
-          downloads install released monitoring browser containers
+          downloads install released monitoring power-cuts browser containers
           interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
       - name: Check that the packages run with glibc 2.28
         run: grep -E 'manylinux_2_(1[0-9]|2[0-8])_' target/dist/packages/SHA256SUMS

@@ -36,7 +36,7 @@ class Release(Scratch):
     def setUp(self):
         super().setUp()
         scripts = ".ci/run .ci/advisories benches/instructions packaging/test tests/interop/run tests/system/run"
-        for name in (*scripts.split(), "tools/ottla", "tools/ottla-simulator"):
+        for name in (*scripts.split(), "tests/interop/power_cuts/run", "tools/ottla", "tools/ottla-simulator"):
             self.write(name, SCRIPT, 0o755)
         self.write("packaging/compile", COMPILE, 0o755)
         self.write("packaging/build", BUILD, 0o755)
