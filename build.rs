@@ -24,11 +24,10 @@ fn git(words: &[&str]) -> Option<String> {
 /// Makes cargo run this script again when HEAD moves. Cargo treats a missing file as changed, so
 /// only paths that exist are named.
 fn watch_head() -> Option<()> {
-    let (own, common) = (
-        git(&["rev-parse", "--git-dir"])?,
-        git(&["rev-parse", "--git-common-dir"])?,
-    );
-    let (own, common) = (Path::new(&own), Path::new(&common));
+    let own = git(&["rev-parse", "--git-dir"])?;
+    let common = git(&["rev-parse", "--git-common-dir"])?;
+    let own = Path::new(&own);
+    let common = Path::new(&common);
     let mut paths = vec![
         own.join("HEAD"),
         own.join("reftable"),

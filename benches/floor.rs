@@ -110,7 +110,8 @@ fn main() -> anyhow::Result<()> {
         appended: Condvar::new(),
     });
     for stream in TcpListener::bind(("127.0.0.1", floor.port))?.incoming() {
-        let (stream, floor) = (stream?, Arc::clone(&floor));
+        let stream = stream?;
+        let floor = Arc::clone(&floor);
         std::thread::spawn(move || floor.serve(stream));
     }
     Ok(())
@@ -219,8 +220,10 @@ impl BaselineServer {
     ) -> io::Result<()> {
         let mut request = FieldReader(&mut *frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
-        let (_client_id, _transactional_id) = (request.string()?, request.string()?);
-        let (acks, _timeout_ms) = (request.i16()?, request.i32()?);
+        let _client_id = request.string()?;
+        let _transactional_id = request.string()?;
+        let acks = request.i16()?;
+        let _timeout_ms = request.i32()?;
         let mut response = vec![0; 4];
         response.extend(correlation_id.to_be_bytes());
         let topics = request.i32()?;
@@ -232,7 +235,8 @@ impl BaselineServer {
             let partitions = request.i32()?;
             response.extend(partitions.to_be_bytes());
             for _ in 0..partitions {
-                let (partition, len) = (request.i32()?, request.i32()?);
+                let partition = request.i32()?;
+                let len = request.i32()?;
                 let records = request.take(usize::try_from(len).unwrap_or(0))?;
                 let base_offset = self.partition(topic, partition)?.append(records)?;
                 response.extend(partition.to_be_bytes());
@@ -260,10 +264,12 @@ impl BaselineServer {
     fn fetch(&self, stream: &mut TcpStream, frame: &mut [u8]) -> io::Result<()> {
         let mut request = FieldReader(frame);
         let (_, version, correlation_id) = (request.i16()?, request.i16()?, request.i32()?);
-        let (_client_id, _replica_id, max_wait_ms) =
-            (request.string()?, request.i32()?, request.i32()?);
-        let (_min_bytes, max_bytes, _isolation) =
-            (request.i32()?, request.i32()?, request.take(1)?);
+        let _client_id = request.string()?;
+        let _replica_id = request.i32()?;
+        let max_wait_ms = request.i32()?;
+        let _min_bytes = request.i32()?;
+        let max_bytes = request.i32()?;
+        let _isolation = request.take(1)?;
         if version >= 7 {
             request.take(8)?;
         }
@@ -356,7 +362,8 @@ impl BaselineServer {
         };
         let mut reader = Reader::new(frame);
         let header = decode_request_header(&mut reader).map_err(|error| invalid(&error))?;
-        let (id, version) = (header.correlation_id, header.request_api_version);
+        let id = header.correlation_id;
+        let version = header.request_api_version;
         let key = ApiKey::from_code(header.request_api_key).ok_or(io::ErrorKind::InvalidData)?;
         let body = reader.into_rest();
         let frame = match key {
@@ -477,15 +484,18 @@ impl Partition {
     /// Checks, stamps and writes batches. Returns the offset of the first one.
     fn append(&self, records: &mut [u8]) -> io::Result<i64> {
         let mut log = self.log();
-        let (base_offset, mut next_offset, mut rest) =
-            (log.next_offset, log.next_offset, &mut *records);
+        let base_offset = log.next_offset;
+        let mut next_offset = log.next_offset;
+        let mut rest = &mut *records;
         while !rest.is_empty() {
             let header = rest
                 .first_chunk::<BATCH_HEADER>()
                 .ok_or(io::ErrorKind::InvalidData)?;
             let int =
                 |at: usize| i32::from_be_bytes(header[at..at + 4].try_into().expect("four bytes"));
-            let (len, crc, last_offset_delta) = (int(8), int(17) as u32, int(23));
+            let len = int(8);
+            let crc = int(17) as u32;
+            let last_offset_delta = int(23);
             let len = usize::try_from(len).map_err(|_| io::ErrorKind::InvalidData)? + 12;
             let (batch, after) = rest
                 .split_at_mut_checked(len)

@@ -489,7 +489,9 @@ impl Load<'_> {
         let start = Instant::now();
         let read = || -> anyhow::Result<(u64, u64)> {
             let mut connection = self.connect()?;
-            let (mut offsets, mut bytes, mut requests) = (vec![0; partitions], 0, 0);
+            let mut offsets = vec![0; partitions];
+            let mut bytes = 0;
+            let mut requests = 0;
             loop {
                 connection.send(&fetch_request(&self.topic(), &offsets, 0))?;
                 requests += 1;
@@ -500,14 +502,16 @@ impl Load<'_> {
                 }
             }
         };
-        let (mut bytes, mut requests) = (0, 0);
+        let mut bytes = 0;
+        let mut requests = 0;
         thread::scope(|scope| -> anyhow::Result<()> {
             let readers: Vec<_> = (0..consumers).map(|_| scope.spawn(read)).collect();
             for reader in readers {
                 let read = reader
                     .join()
                     .unwrap_or_else(|_| bail!("a consumer panicked"))?;
-                (bytes, requests) = (bytes + read.0, requests + read.1);
+                bytes = bytes + read.0;
+                requests = requests + read.1;
             }
             Ok(())
         })?;
@@ -685,7 +689,8 @@ impl Load<'_> {
             buffer: Bytes::new(),
         };
         let (in_flight, answered) = mpsc::sync_channel(depth);
-        let (mut lateness, mut held_back) = (Vec::new(), 0u64);
+        let mut lateness = Vec::new();
+        let mut held_back = 0u64;
         let start = Instant::now() + Duration::from_millis(20);
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
             let was_refused = &was_refused;
@@ -707,7 +712,8 @@ impl Load<'_> {
                 Ok(())
             });
             let received = scope.spawn(|| -> anyhow::Result<Vec<u64>> {
-                let (mut latencies, mut count) = (Vec::with_capacity(total as usize), 0);
+                let mut latencies = Vec::with_capacity(total as usize);
+                let mut count = 0;
                 while count < total && !was_refused.load(Ordering::Relaxed) {
                     consumer.send(&fetch_request(&topic, &offsets, 500))?;
                     let mut batches = Vec::new();
@@ -729,7 +735,8 @@ impl Load<'_> {
             // The default 50 us timer slack would count as broker latency.
             #[cfg(target_os = "linux")]
             rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
-            let (mut sent, mut sent_at) = (0u64, start);
+            let mut sent = 0u64;
+            let mut sent_at = start;
             let mut value = text(record_bytes.max(16), 3);
             while sent < total && !was_refused.load(Ordering::Relaxed) {
                 let due_at = start + Duration::from_secs_f64(sent as f64 / rate);
@@ -884,7 +891,8 @@ fn keep_producing(
     depth: usize,
     end: Instant,
 ) -> anyhow::Result<Vec<u64>> {
-    let (mut sent, mut latencies) = (VecDeque::new(), Vec::new());
+    let mut sent = VecDeque::new();
+    let mut latencies = Vec::new();
     loop {
         while sent.len() < depth && Instant::now() < end {
             sent.push_back(Instant::now());

@@ -20,7 +20,8 @@ async fn main() -> anyhow::Result<()> {
     let [work, records, properties @ ..] = arguments.as_slice() else {
         anyhow::bail!("usage: count|latest RECORDS PROPERTY=VALUE...")
     };
-    let (records, seen): (u64, _) = (records.parse()?, AtomicU64::new(0));
+    let records: u64 = records.parse()?;
+    let seen = AtomicU64::new(0);
     let mut streams = Streams::new("bench", |app| {
         let watched = app.stream(IN).inspect(move |_, _| {
             if seen.fetch_add(1, Ordering::Relaxed) + 1 == records {

@@ -15,7 +15,8 @@ use ottla::security::principal::Principal;
 use ottla::security::settings::Settings;
 
 fn main() -> anyhow::Result<()> {
-    let (mut authorizer, mut out) = (Authorizer::default(), BufWriter::new(io::stdout()));
+    let mut authorizer = Authorizer::default();
+    let mut out = BufWriter::new(io::stdout());
     for line in io::stdin().lines() {
         let line = line?;
         match line.split('\t').collect::<Vec<_>>()[..] {
@@ -52,10 +53,8 @@ fn main() -> anyhow::Result<()> {
             }
             ["remove", id] => authorizer.remove(Uuid::from_u128(id.parse()?)),
             ["ask", principal, address, operation, resource_type, name] => {
-                let (principal, host) = (
-                    Principal::parse(principal).context("not a principal")?,
-                    host_text(address.parse()?),
-                );
+                let principal = Principal::parse(principal).context("not a principal")?;
+                let host = host_text(address.parse()?);
                 let operation = AclOperation::parse(operation).context("not an operation")?;
                 let resource_type =
                     ResourceType::parse(resource_type).context("not a resource type")?;

@@ -39,7 +39,8 @@ async fn main() -> anyhow::Result<()> {
     let [servers, url, topic] = arguments.as_slice() else {
         bail!("usage: avro_orders BOOTSTRAP_SERVERS REGISTRY_URL TOPIC")
     };
-    let (registry, schema) = (RegistryClient::new(url)?, Schema::avro(ORDER)?);
+    let registry = RegistryClient::new(url)?;
+    let schema = Schema::avro(ORDER)?;
     let config = |kind| ClientConfig::builder(kind).property("bootstrap.servers", servers);
 
     let serializer = Serializer::avro(&registry, &schema)?;

@@ -31,10 +31,8 @@ async fn main() -> anyhow::Result<()> {
         .with_writer(std::io::stderr)
         .init();
 
-    let (mut terminate, mut interrupt) = (
-        signal(SignalKind::terminate())?,
-        signal(SignalKind::interrupt())?,
-    );
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let shutdown = async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -143,7 +141,8 @@ impl Service {
     }
 
     fn start(&mut self, record: ConsumerRecord) {
-        let (producer, topic) = (Arc::clone(&self.producer), self.output_topic.clone());
+        let producer = Arc::clone(&self.producer);
+        let topic = self.output_topic.clone();
         self.jobs.push_back(tokio::spawn(async move {
             process(&producer, &topic, &record).await?;
             Ok(record)

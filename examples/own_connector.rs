@@ -116,7 +116,8 @@ struct LatestTask {
 #[async_trait]
 impl SinkTask for LatestTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let (mut files, mut rejections) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut rejections = Vec::new();
         for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
             // Keys are untrusted input, so prevent path traversal.
             match record.key.value.as_str().filter(|key| {

@@ -40,10 +40,8 @@ fn main() -> io::Result<()> {
     files.sort_unstable();
     let mut list = String::from("&[\n");
     for file in files {
-        let (name, text) = (
-            &file.display().to_string()["assets/".len()..],
-            fs::read_to_string(&file)?,
-        );
+        let name = &file.display().to_string()["assets/".len()..];
+        let text = fs::read_to_string(&file)?;
         let text = if name.ends_with(".js") && !name.starts_with("vendor") {
             without_jsdoc(&text)
         } else {

@@ -151,7 +151,8 @@ impl IdMapping {
             .find_iter(ours)
             .zip(MARKED_ID.find_iter(apache))
             .all(|(ours, apache)| {
-                let (ours, apache) = (ours.as_str(), apache.as_str());
+                let ours = ours.as_str();
+                let apache = apache.as_str();
                 match (self.ours.get(ours), self.apache.get(apache)) {
                     (Some(is_apache), Some(is_ours)) => is_apache == apache && is_ours == ours,
                     (None, None) => {
@@ -364,10 +365,8 @@ impl AllowedDifferences {
         difference: &Difference,
         count: bool,
     ) -> bool {
-        let (ours, apache) = (
-            show(difference.ours.as_ref()),
-            show(difference.apache.as_ref()),
-        );
+        let ours = show(difference.ours.as_ref());
+        let apache = show(difference.apache.as_ref());
         let found = self.entries.iter_mut().find(|entry| {
             glob(&entry.api, api)
                 && glob(&entry.section, section)

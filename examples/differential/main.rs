@@ -80,8 +80,11 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
-    let (mut places, mut only, mut verbose) = (Vec::new(), None, false);
-    let (mut arguments, mut users) = (arguments, Vec::new());
+    let mut places = Vec::new();
+    let mut only = None;
+    let mut verbose = false;
+    let mut arguments = arguments;
+    let mut users = Vec::new();
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--only" => only = arguments.next(),
@@ -256,10 +259,8 @@ impl Test<'_> {
 
     /// Returns the versions that both brokers serve.
     fn common(&self, key: Api) -> Option<(i16, i16)> {
-        let (ours, apache) = (
-            self.ours.served.get(&key.code())?,
-            self.apache.served.get(&key.code())?,
-        );
+        let ours = self.ours.served.get(&key.code())?;
+        let apache = self.apache.served.get(&key.code())?;
         Some((ours.0.max(apache.0), ours.1.min(apache.1)))
     }
 
@@ -272,11 +273,9 @@ impl Test<'_> {
         now: bool,
     ) -> Result<(Value, Value), String> {
         let begin = Instant::now();
-        let (connection, api, body) = (
-            step.connection.as_str(),
-            request.api.as_str(),
-            &request.body,
-        );
+        let connection = step.connection.as_str();
+        let api = request.api.as_str();
+        let body = &request.body;
         let pause = || std::thread::sleep(Duration::from_millis(40));
         self.ours.send(connection, api, version, body)?;
         self.apache.send(connection, api, version, body)?;
@@ -381,10 +380,8 @@ impl Test<'_> {
         keep: bool,
     ) -> Vec<Difference> {
         let mut pairs = self.pairs.clone();
-        let (mut ours, mut apache) = (
-            self.ours.names.rename(&answers.0),
-            self.apache.names.rename(&answers.1),
-        );
+        let mut ours = self.ours.names.rename(&answers.0);
+        let mut apache = self.apache.names.rename(&answers.1);
         if api == "ApiVersions" {
             // APIs that only one broker serves are reported at the end.
             let common: BTreeSet<i16> = self

@@ -228,10 +228,8 @@ impl Messages {
         }
         if flexible {
             for _ in 0..reader.uvarint().map_err(text)? {
-                let (tag, len) = (
-                    reader.uvarint().map_err(text)?,
-                    reader.uvarint().map_err(text)?,
-                );
+                let tag = reader.uvarint().map_err(text)?;
+                let len = reader.uvarint().map_err(text)?;
                 let mut inner = Reader::new(reader.take(len as usize).map_err(text)?);
                 if let Some((field, compact)) = tagged.get(&tag) {
                     let nullable = nullable_struct(field, version);

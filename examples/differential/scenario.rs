@@ -131,7 +131,9 @@ fn step(
                 versions,
                 body: Value::Object(body),
             };
-            let (mut only_send, mut now, mut until) = (false, false, None);
+            let mut only_send = false;
+            let mut now = false;
+            let mut until = None;
             loop {
                 parser.blanks();
                 if parser.rest.is_empty() || parser.rest.starts_with("=>") {

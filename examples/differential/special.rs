@@ -175,7 +175,8 @@ fn batch(given: &Value) -> Result<Bytes, String> {
                     .map(|value| Bytes::from(value.to_owned())),
             });
         let timestamp = record.get(2).and_then(Value::as_i64).unwrap_or(TIMESTAMP);
-        let (key, value) = (part(0), part(1));
+        let key = part(0);
+        let value = part(1);
         builder
             .append(
                 timestamp,

@@ -137,10 +137,8 @@ fn chained_router_transforms_cannot_exhaust_memory() {
         ("topic.format", "${topic}${topic}"),
     ];
     for (name, router) in [("regex", &regex[..]), ("timestamp", &timestamp)] {
-        let (mut config, aliases) = (
-            sink_config(&worker.path(name), 1),
-            Vec::from_iter((0..20).map(|number| format!("r{number}"))),
-        );
+        let mut config = sink_config(&worker.path(name), 1);
+        let aliases = Vec::from_iter((0..20).map(|number| format!("r{number}")));
         config["transforms"] = json!(aliases.join(","));
         for (alias, (key, value)) in aliases
             .iter()
@@ -296,10 +294,8 @@ impl FaultyWorker {
     }
 
     fn create(&self, harm: &str) {
-        let (path, config) = (
-            format!("/connectors/{harm}/config"),
-            json!({"connector.class": "Harmful", "harm": harm}),
-        );
+        let path = format!("/connectors/{harm}/config");
+        let config = json!({"connector.class": "Harmful", "harm": harm});
         eventually("the connector", || {
             http(&self.url, "PUT", &path, &[], Some(&config)).filter(|(status, _)| *status < 300)
         });
@@ -335,7 +331,8 @@ impl FaultyWorker {
 #[cfg(target_os = "linux")]
 fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path, usize)) {
     FaultyWorker::run_if_asked();
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     let mut worker = FaultyWorker::start(&broker, dir.path(), "2");
     ["none", harm].iter().for_each(|harm| worker.create(harm));
     std::fs::write(dir.path().join("armed"), "").expect("written");
@@ -418,7 +415,8 @@ fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
 #[ignore = "slow"]
 fn an_external_kill_is_not_blamed_on_a_connector() {
     FaultyWorker::run_if_asked();
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     let mut worker = FaultyWorker::start(&broker, dir.path(), "2");
     worker.create("none");
     for signal in [Signal::KILL, Signal::KILL, Signal::ABORT, Signal::ABORT] {
@@ -432,7 +430,8 @@ fn an_external_kill_is_not_blamed_on_a_connector() {
 #[test]
 fn a_task_that_blocks_for_ever_holds_up_neither_requests_nor_the_stop() {
     FaultyWorker::run_if_asked();
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     let mut worker = FaultyWorker::start(&broker, dir.path(), "1");
     worker.create("block");
     std::fs::write(dir.path().join("armed"), "").expect("written");

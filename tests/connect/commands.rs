@@ -42,7 +42,8 @@ fn write_pipeline(dir: &Path) {
 
 #[test]
 fn a_worker_needs_no_config_file_and_persists_its_connectors() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     write_pipeline(dir.path());
     let start = |files: &[&str]| {
         let mut command = ottla(&[
@@ -71,7 +72,8 @@ fn a_worker_needs_no_config_file_and_persists_its_connectors() {
 
 #[test]
 fn compatible_scripts_accept_kafkas_arguments() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     write_pipeline(dir.path());
     let properties = format!(
         "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\noffset.storage.file.filename=offsets",
@@ -116,7 +118,8 @@ fn compatible_scripts_accept_kafkas_arguments() {
 
 #[test]
 fn the_backlog_is_processed_with_the_startup_config_file() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     // Config files are applied in order. A silent server delays this one's validation by a second.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let slow = json!({
@@ -152,10 +155,8 @@ fn the_backlog_is_processed_with_the_startup_config_file() {
 
 #[test]
 fn a_worker_that_cannot_start_says_why_and_creates_no_topic() {
-    let (broker, taken) = (
-        Broker::start(),
-        TcpListener::bind("127.0.0.1:0").expect("a port"),
-    );
+    let broker = Broker::start();
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port().to_string();
     for (words, expected) in [
         (&["--port", &port][..], "choose another port with --port"),
@@ -440,10 +441,9 @@ fn create_sink_with_dlq(broker: &Broker, worker: &Worker, name: &str, topic: &st
 /// Switches connector `a` to the string converter. Its old task briefly outlives the response.
 fn switch_to_string_converter(worker: &Worker) {
     let stops = || worker.log().matches("task a-0 has stopped").count();
-    let (before, strings) = (
-        stops(),
-        json!({"value.converter": "StringConverter", "value.converter.schemas.enable": null}),
-    );
+    let before = stops();
+    let strings =
+        json!({"value.converter": "StringConverter", "value.converter.schemas.enable": null});
     worker.ask("PATCH", "/connectors/a/config", Some(&strings));
     eventually("the old task has stopped", || {
         (stops() > before).then_some(())

@@ -51,7 +51,8 @@ fn wait_for_files(root: &Path, expected: &[&str]) {
 
 #[test]
 fn a_worker_that_is_killed_with_an_open_file_loses_and_repeats_nothing() {
-    let (broker, root) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let root = tempfile::tempdir().unwrap();
     let mut worker = Worker::standalone(
         &broker,
         &[
@@ -79,11 +80,10 @@ fn a_worker_that_is_killed_with_an_open_file_loses_and_repeats_nothing() {
 
 #[test]
 fn a_missing_directory_or_bad_record_fails_the_task_and_paths_cannot_escape() {
-    let (broker, outside) = (Broker::start(), tempfile::tempdir().unwrap());
-    let (worker, root) = (
-        Worker::standalone(&broker, &["errors.restart.delay.max.ms=100"]),
-        outside.path().join("root"),
-    );
+    let broker = Broker::start();
+    let outside = tempfile::tempdir().unwrap();
+    let worker = Worker::standalone(&broker, &["errors.restart.delay.max.ms=100"]);
+    let root = outside.path().join("root");
     let by_field = json!({"partitioner.class": "FieldPartitioner", "partition.field.name": "f", "topics.dir": ""});
     let mut config = config(&root, by_field);
     broker.produce("t", &[r#"{"f":"/../../../x"}"#, "{}", r#"{"f":".."}"#]);

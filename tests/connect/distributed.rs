@@ -95,10 +95,8 @@ fn wait_for_tasks_on(workers: &[&Worker]) {
 #[test]
 fn tasks_are_shared_and_fail_over_without_duplicates() {
     let broker = Broker::start();
-    let (mut first, second) = (
-        Worker::distributed(&broker, &[]),
-        Worker::distributed(&broker, &[]),
-    );
+    let mut first = Worker::distributed(&broker, &[]);
+    let second = Worker::distributed(&broker, &[]);
     let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
     sources.assert_each_line_arrives_once(&broker);
@@ -111,17 +109,13 @@ fn tasks_are_shared_and_fail_over_without_duplicates() {
 #[test]
 #[ignore = "slow"]
 fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
-    let (broker, exactly_once) = (
-        Broker::start(),
-        [
-            "exactly.once.source.support=enabled",
-            "session.timeout.ms=1500",
-        ],
-    );
-    let (first, mut second) = (
-        Worker::distributed(&broker, &exactly_once),
-        Worker::distributed(&broker, &exactly_once),
-    );
+    let broker = Broker::start();
+    let exactly_once = [
+        "exactly.once.source.support=enabled",
+        "session.timeout.ms=1500",
+    ];
+    let first = Worker::distributed(&broker, &exactly_once);
+    let mut second = Worker::distributed(&broker, &exactly_once);
     let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
     // The paused (zombie) worker is the leader. Its task will see these lines when it resumes.
@@ -203,11 +197,10 @@ fn any_worker_serves_any_rest_request() {
 
 #[test]
 fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
-    let (broker, delay) = (Broker::start(), ["scheduled.rebalance.max.delay.ms=600000"]);
-    let (first, mut second) = (
-        Worker::distributed(&broker, &delay),
-        Worker::distributed(&broker, &delay),
-    );
+    let broker = Broker::start();
+    let delay = ["scheduled.rebalance.max.delay.ms=600000"];
+    let first = Worker::distributed(&broker, &delay);
+    let mut second = Worker::distributed(&broker, &delay);
     let sources = FileSources::create(&first);
     wait_for_tasks_on(&[&first, &second]);
     second.process.end(Signal::TERM);
@@ -356,7 +349,8 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
 
 #[test]
 fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_commit() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     broker.tool(&[
         "topics",
         "--create",
@@ -367,13 +361,12 @@ fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_comm
         "--config",
         "cleanup.policy=compact",
     ]);
-    let (lines, records) = (dir.path().join("lines"), dir.path().join("records"));
+    let lines = dir.path().join("lines");
+    let records = dir.path().join("records");
     let mut config = source("a", &lines);
     config["name"] = json!("a");
-    let (known, unknown) = (
-        json!({"properties": config}),
-        json!({"properties": {"name": "b", "connector.class": "com.example.Other"}}),
-    );
+    let known = json!({"properties": config});
+    let unknown = json!({"properties": {"name": "b", "connector.class": "com.example.Other"}});
     let text = format!(
         "connector-a\t{known}\ncommit-a\t{{\"tasks\":1}}\ntask-a-0\t{known}\nother\tnot JSON\nconnector-b\t{unknown}\n"
     );

@@ -68,7 +68,8 @@ impl Broker {
 
     /// Waits for the first `count` committed records of a topic, and returns their values.
     pub(crate) fn consume(&self, topic: &str, count: usize) -> Vec<String> {
-        let (count, timeout) = (count.to_string(), TIMEOUT.as_millis().to_string());
+        let count = count.to_string();
+        let timeout = TIMEOUT.as_millis().to_string();
         let from = [
             "console-consumer",
             "--topic",

@@ -102,7 +102,8 @@ fn apply_hint(config: &mut Config, prefix: &str, key: &str, message: &str) -> Co
 
 /// Returns a connector config that uses `plugin`, and the prefix of the plugin's config keys.
 fn config_with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
-    let (class, sink) = (plugin["class"].as_str()?, "connector.class=FileStreamSink");
+    let class = plugin["class"].as_str()?;
+    let sink = "connector.class=FileStreamSink";
     match plugin["type"].as_str()? {
         "source" | "sink" => Some((config(&format!("connector.class={class}")), "")),
         "transformation" => Some((
@@ -129,7 +130,8 @@ fn each_java_connector_key_gets_a_working_hint() {
         };
         let class = plugin["class"].as_str().expect("a class");
         for (name, value) in ottla_connect::samples_of_original_keys(class) {
-            let (key, mut config) = (format!("{prefix}{name}"), base.clone());
+            let key = format!("{prefix}{name}");
+            let mut config = base.clone();
             config.insert(key.clone(), value.into());
             let before = Validation::run(&worker, &config);
             let Some(message) = before.remark(&key) else {

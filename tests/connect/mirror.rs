@@ -266,7 +266,8 @@ fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
 #[ignore = "slow"]
 fn topics_and_group_offsets_are_mirrored() {
     let mirror = Mirror::new(&["topcs=t"]);
-    let (a, b) = (&mirror.a, &mirror.b);
+    let a = &mirror.a;
+    let b = &mirror.b;
     a.tool(&[
         "topics",
         "--create",
@@ -364,10 +365,8 @@ fn exactly_once_survives_a_kill_and_leaves_out_aborted_records() {
 #[ignore = "slow"]
 fn records_are_compared_when_offset_syncs_are_missing() {
     let mirror = Mirror::new(&[]);
-    let (file, key) = (
-        mirror.dir.path().join("mm2.properties"),
-        "emit.offset-syncs.enabled",
-    );
+    let file = mirror.dir.path().join("mm2.properties");
+    let key = "emit.offset-syncs.enabled";
     let with_syncs = std::fs::read_to_string(&file).expect("read");
     for (part, text) in [
         with_syncs.clone(),
@@ -395,7 +394,8 @@ fn records_are_compared_when_offset_syncs_are_missing() {
 #[test]
 #[ignore = "slow"]
 fn the_status_reports_lost_records_and_recreated_topics() {
-    let (a, b) = (Broker::start(), Broker::start());
+    let a = Broker::start();
+    let b = Broker::start();
     let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
     let worker = Worker::standalone(
         &b,
@@ -459,11 +459,9 @@ fn the_status_reports_lost_records_and_recreated_topics() {
 #[ignore = "slow"]
 fn a_flow_that_begins_at_the_end_moves_no_group_past_earlier_copies() {
     let mirror = Mirror::new(&[]);
-    let (a, b, file) = (
-        &mirror.a,
-        &mirror.b,
-        mirror.dir.path().join("mm2.properties"),
-    );
+    let a = &mirror.a;
+    let b = &mirror.b;
+    let file = mirror.dir.path().join("mm2.properties");
     produce(a, "t", 0..100);
     commit(a, "behind", "t", 20);
     let mut process = mirror.start();
@@ -505,7 +503,8 @@ fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
     ]);
     produce(&mirror.a, "quiet", 0..1);
     mirror.a.tool(&["topics", "--create", "--topic", "empty"]);
-    let (mut process, topics) = (mirror.start(), ["quiet", "empty"]);
+    let mut process = mirror.start();
+    let topics = ["quiet", "empty"];
     for topic in topics {
         mirror.wait_for_metric(
             "mirror_mirrorsourceconnector_last_commit_timestamp_seconds",
@@ -582,7 +581,8 @@ fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
         "B->A.enabled=true",
         "B->A.offset-syncs.topic.location=target",
     ]);
-    let (a, b) = (&mirror.a, &mirror.b);
+    let a = &mirror.a;
+    let b = &mirror.b;
     a.tool(&["topics", "--create", "--topic", "t"]);
     produce_transactions(
         a,
@@ -685,9 +685,8 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
         "metrics.listener=127.0.0.1:0",
         "B.offset.flush.interval.ms=100",
     ]);
-    let (a, source) = (&mirror.a, |name: &str| {
-        format!("mirror_mirrorsourceconnector_{name}")
-    });
+    let a = &mirror.a;
+    let source = |name: &str| format!("mirror_mirrorsourceconnector_{name}");
     let of_t = r#"source="A",target="B",topic="A.t",partition="0""#;
     a.tool(&[
         "topics",
@@ -783,7 +782,8 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
 #[ignore = "slow"]
 fn processes_without_ports_copy_new_topics_and_groups_get_offsets_in_empty_ones() {
     let mirror = Mirror::new(&["tasks.max=2"]);
-    let (a, b) = (&mirror.a, &mirror.b);
+    let a = &mirror.a;
+    let b = &mirror.b;
     let mut processes = vec![mirror.start(), mirror.start(), mirror.start()];
     a.tool(&["topics", "--create", "--topic", "t"]);
     commit(a, "readers", "t", 0);
@@ -800,7 +800,8 @@ fn an_empty_alias_continues_from_its_offsets_and_another_alias_warns() {
     let mirror = Mirror::new(&[
         "replication.policy.separator=\nsource.cluster.alias=\ntarget.cluster.alias=\ntopics.blacklist=secret",
     ]);
-    let (a, b) = (&mirror.a, &mirror.b);
+    let a = &mirror.a;
+    let b = &mirror.b;
     produce(a, "secret", 0..1);
     produce(a, "t", 0..5);
     commit(a, "readers", "t", 3);
@@ -830,7 +831,8 @@ fn an_empty_alias_continues_from_its_offsets_and_another_alias_warns() {
 #[ignore = "slow"]
 fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     let mirror = Mirror::new(&["metrics.listener=127.0.0.1:0"]);
-    let (a, b) = (&mirror.a, &mirror.b);
+    let a = &mirror.a;
+    let b = &mirror.b;
     a.tool(&["topics", "--create", "--topic", "t"]);
     // Make the topic too small for any offset sync record.
     a.tool(&[
@@ -861,12 +863,11 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
 
 #[test]
 fn a_deleted_trailing_transaction_marker_is_not_reported_as_loss() {
-    let (a, b) = (Broker::start(), Broker::start());
+    let a = Broker::start();
+    let b = Broker::start();
     let bytes = "org.apache.kafka.connect.converters.ByteArrayConverter";
-    let (keys, values) = (
-        format!("key.converter={bytes}"),
-        format!("value.converter={bytes}"),
-    );
+    let keys = format!("key.converter={bytes}");
+    let values = format!("value.converter={bytes}");
     let worker = Worker::standalone(&b, &[&keys, &values, "offset.flush.interval.ms=100"]);
     a.tool(&["topics", "--create", "--topic", "t"]);
     produce_transactions(&a, &[&["a", "b"]]);

@@ -113,7 +113,8 @@ fn a_secret_is_never_shown_or_reused_for_another_address() {
 
 #[test]
 fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     let passwords = dir.path().join("passwords");
     std::fs::write(&passwords, "\u{feff}ann=se,cret\r\n").expect("written");
     let property = format!("authentication.password.file={}", passwords.display());
@@ -228,10 +229,8 @@ fn the_level_of_a_logger_changes_on_all_workers() {
             .contains("GET /admin/loggers/ottla::connect: 200")
             .then_some(())
     });
-    let (java, trace) = (
-        "/admin/loggers/org.apache.kafka.connect.runtime.WorkerSinkTask",
-        json!({"level": "TRACE"}),
-    );
+    let java = "/admin/loggers/org.apache.kafka.connect.runtime.WorkerSinkTask";
+    let trace = json!({"level": "TRACE"});
     assert_eq!(other.ask("PUT", java, Some(&trace))[0], "ottla::connect");
     assert_eq!(
         (

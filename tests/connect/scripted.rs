@@ -100,8 +100,9 @@ impl SourceConnector for ScriptedPlugin {
         offsets: Offsets,
     ) -> Result<Box<dyn SourceTask>> {
         let mut script = self.script();
-        (script.starts, script.started_at, script.context) =
-            (script.starts + 1, position(&offsets), Some(context));
+        script.starts = script.starts + 1;
+        script.started_at = position(&offsets);
+        script.context = Some(context);
         Ok(Box::new(self.clone()))
     }
 
@@ -205,10 +206,8 @@ impl Harness {
     }
 
     pub(crate) fn with_broker(broker: Broker, properties: &[(&str, &str)]) -> Harness {
-        let (dir, scripted) = (
-            tempfile::tempdir().expect("a directory"),
-            ScriptedPlugin::default(),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let scripted = ScriptedPlugin::default();
         let is_standalone = properties.iter().all(|(key, _)| *key != "group.id");
         let offsets = dir.path().join("offsets").display().to_string();
         let usual = [
@@ -226,7 +225,8 @@ impl Harness {
             ("status.storage.partitions", "1"),
         ];
         let keys = || ConfigDef::new(&[ConfigKey::new("pin", ConfigType::Password, "A secret.")]);
-        let (source, sink) = (scripted.clone(), scripted.clone());
+        let source = scripted.clone();
+        let sink = scripted.clone();
         let settings = Settings {
             is_standalone,
             properties: usual

@@ -211,7 +211,8 @@ fn a_failed_put_is_committed_up_to_its_first_unwritten_record() {
         ConnectError::failed("down"),
         ConnectError::retriable("away"),
     ] {
-        let (harness, mut error) = (Harness::new(&[]), Some(error));
+        let harness = Harness::new(&[]);
+        let mut error = Some(error);
         let rejections = [1, 3].map(|index| Rejection {
             index,
             error: ConnectError::data("no room"),

@@ -77,7 +77,8 @@ fn test_connectors_are_disabled_by_default() {
 
 #[test]
 fn the_verifiable_connectors_report_each_number_once_across_a_restart() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     broker.tool(&["topics", "--create", "--topic", "t"]);
     let runs = ["first", "second"].map(|name| dir.path().join(name));
     for out in &runs {
@@ -115,7 +116,8 @@ fn the_verifiable_connectors_report_each_number_once_across_a_restart() {
 
 #[test]
 fn a_mock_fails_only_in_the_part_that_its_mode_names() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     let (_worker, url) = start(&broker, &dir.path().join("out"));
     for class in ["MockSource", "MockSink"] {
         for (mode, connector, task) in [

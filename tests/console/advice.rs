@@ -27,10 +27,8 @@ fn every_command_in_the_sources_of_advice_runs() {
         "--replica-assignment",
         "1",
     ]);
-    let (crates, mut commands) = (
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("crates"),
-        BTreeSet::new(),
-    );
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates");
+    let mut commands = BTreeSet::new();
     for folder in [
         "tools/commands/src/health",
         "base/balance/src",
@@ -76,10 +74,8 @@ fn every_command_in_the_sources_of_advice_runs() {
 #[test]
 fn advice_reaches_the_secured_cluster_that_was_checked() {
     let serve = Process::serve(&["--nodes", "2", "--data", "data", "--secure"]);
-    let (broker, file) = (
-        serve.broker(),
-        admin_file(serve.folder.path()).expect("generated"),
-    );
+    let broker = serve.broker();
+    let file = admin_file(serve.folder.path()).expect("generated");
     let to = format!(
         "--bootstrap-server {broker} --command-config {}",
         file.display()

@@ -21,10 +21,8 @@ fn create_profile(home: &Path, words: &[&str]) {
 
 #[test]
 fn each_profile_has_its_own_cluster_services_guards_and_previews() {
-    let (servers, home) = (
-        [(); 2].map(|()| Process::serve(&["--ephemeral", "--with", "schema-registry"])),
-        tempfile::tempdir().expect("a folder"),
-    );
+    let servers = [(); 2].map(|()| Process::serve(&["--ephemeral", "--with", "schema-registry"]));
+    let home = tempfile::tempdir().expect("a folder");
     create_profile(
         home.path(),
         &["dev", "--bootstrap-server", &servers[0].broker()],
@@ -134,15 +132,11 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
 
 #[test]
 fn logins_are_per_profile_and_live_views_are_limited_per_user() {
-    let (servers, home) = (
-        [(); 2].map(|()| Process::serve(&["--secure", "--data", "data"])),
-        tempfile::tempdir().expect("a folder"),
-    );
+    let servers = [(); 2].map(|()| Process::serve(&["--secure", "--data", "data"]));
+    let home = tempfile::tempdir().expect("a folder");
     let passwords = [("one", &servers[0]), ("two", &servers[1])].map(|(name, serve)| {
-        let (broker, file) = (
-            serve.broker(),
-            admin_file(serve.folder.path()).expect("the administrator's file"),
-        );
+        let broker = serve.broker();
+        let file = admin_file(serve.folder.path()).expect("the administrator's file");
         create_profile(
             home.path(),
             &[

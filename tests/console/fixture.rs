@@ -273,7 +273,8 @@ impl Browser {
     }
 
     pub(crate) fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Reply {
-        let (request, mut bytes) = (self.request(line, headers, body), Vec::new());
+        let request = self.request(line, headers, body);
+        let mut bytes = Vec::new();
         match &self.tls {
             None => drop(
                 self.connect(&request)
@@ -320,7 +321,8 @@ impl Browser {
     pub(crate) fn change(&self, route: &str, mut request: Value) -> Value {
         request["preview"] = true.into();
         let preview = self.ask(route, request.clone());
-        (request["preview"], request["confirm"]) = (false.into(), preview["confirm"].clone());
+        request["preview"] = false.into();
+        request["confirm"] = preview["confirm"].clone();
         if request["pinned"].is_null() {
             request["pinned"] = preview["pinned"].clone();
         }
@@ -336,8 +338,9 @@ impl Browser {
 
     /// Returns a topic's records by partition and offset.
     pub(crate) fn records(&self, topic: &str, mut request: Value) -> Vec<Value> {
-        (request["topic"], request["from"], request["limit"]) =
-            (topic.into(), "oldest".into(), 500.into());
+        request["topic"] = topic.into();
+        request["from"] = "oldest".into();
+        request["limit"] = 500.into();
         let reply = self.post("records/scan", &request);
         assert_eq!(reply.json()["isLast"], true, "{}", reply.body);
         let mut records: Vec<Value> = reply
@@ -386,7 +389,8 @@ impl Ksql {
         let requests = Arc::clone(&ksql.requests);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (mut reader, mut request) = (BufReader::new(&stream), String::new());
+                let mut reader = BufReader::new(&stream);
+                let mut request = String::new();
                 while !request.ends_with("\r\n\r\n")
                     && reader.read_line(&mut request).is_ok_and(|count| count > 0)
                 {}

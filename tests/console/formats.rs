@@ -134,10 +134,8 @@ fn protobuf_needs_no_registry() {
     browser.change("topic/create", json!({"topic": "t", "partitions": 1}));
     let file = "\u{feff}syntax = 'proto3';\r\nmessage Item { int32 n = 1; } message Order { string \
                 id = 1; repeated Item items = 2; }";
-    let (proto, order) = (
-        json!({"text": file, "message": "Order"}),
-        r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#,
-    );
+    let proto = json!({"text": file, "message": "Order"});
+    let order = r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#;
     let hex = |text: &str| json!({"text": text, "as": "hex"});
     for value in [
         json!({"text": order, "as": "protobuf", "proto": proto}),

@@ -80,7 +80,8 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
                 .env("OTTLA_USER_TOPICS", "vpn-connect-configs"),
         )
     };
-    let (console, owners_console) = (start_console(&[]), start_console(&["--allow-connectors"]));
+    let console = start_console(&[]);
+    let owners_console = start_console(&["--allow-connectors"]);
     let owner = Browser::open(&owners_console, None);
     let browser = Browser::open(&console, None);
     // This console has no snapshot yet, and the topic is empty.

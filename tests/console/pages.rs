@@ -257,10 +257,8 @@ fn the_command_of_a_change_runs_in_a_shell() {
 #[test]
 fn common_changes_preview_the_short_cli_command() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
-    let (browser, to) = (
-        Browser::open(&serve, None),
-        format!(" --bootstrap-server {}", serve.broker()),
-    );
+    let browser = Browser::open(&serve, None);
+    let to = format!(" --bootstrap-server {}", serve.broker());
     let run = |route: &str, mut request: Value| {
         request["preview"] = true.into();
         let command = eventually("it can be planned", || {
@@ -520,10 +518,8 @@ fn a_mirror_that_has_lost_its_source_falls_behind() {
         "--override",
         "ui.allow.connectors=true",
     ]);
-    let (source, browser) = (
-        Process::serve(&["--ephemeral"]),
-        Browser::open(&serve, None),
-    );
+    let source = Process::serve(&["--ephemeral"]);
+    let browser = Browser::open(&serve, None);
     source.tool(&[
         "produce",
         "t",

@@ -112,10 +112,8 @@ fn a_path_may_end_with_a_name_that_has_dots() {
 
 #[test]
 fn service_records_are_redacted_and_user_records_are_not() {
-    let (commands, url) = (
-        "_confluent-ksql-a__command_topic",
-        format!("jdbc:x://ann:{SECRET}@db/shop"),
-    );
+    let commands = "_confluent-ksql-a__command_topic";
+    let url = format!("jdbc:x://ann:{SECRET}@db/shop");
     for (topic, key, value) in [
         (
             "connect-configs",

@@ -12,11 +12,9 @@ use crate::examples::{Harness, authenticated_routes};
 use crate::fixture::{Browser, Process, closed_address};
 
 fn call_registry(serve: &Process, line: &str, body: Value) {
-    let (url, body, mut answer) = (
-        serve.address("schema-registry"),
-        body.to_string(),
-        String::new(),
-    );
+    let url = serve.address("schema-registry");
+    let body = body.to_string();
+    let mut answer = String::new();
     let host = url.trim_start_matches("http://").trim_end_matches('/');
     let mut stream = TcpStream::connect(host).expect("the registry listens");
     let headers = format!(
@@ -150,7 +148,8 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
 #[ignore = "slow"]
 fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
     let harness = Harness::start();
-    let ((_console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());
+    let (_console, browser) = harness.console(&["--allow-connectors"]);
+    let before = harness.state();
     for (route, mut request) in
         authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
@@ -176,7 +175,8 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
         };
         request["preview"] = true.into();
         let preview = browser.ask(route.name, request.clone());
-        (request["preview"], request["confirm"]) = (false.into(), preview["confirm"].clone());
+        request["preview"] = false.into();
+        request["confirm"] = preview["confirm"].clone();
         for place in topics
             .iter()
             .map(|topic| format!("/topics/{topic}"))
@@ -212,18 +212,14 @@ fn deleting_a_topic_invalidates_its_preview() {
     let confirmed = |route: &str, mut request: Value| {
         request["preview"] = true.into();
         let preview = browser.ask(route, request.clone());
-        (request["preview"], request["confirm"], request["pinned"]) = (
-            false.into(),
-            preview["confirm"].clone(),
-            preview["pinned"].clone(),
-        );
+        request["preview"] = false.into();
+        request["confirm"] = preview["confirm"].clone();
+        request["pinned"] = preview["pinned"].clone();
         request
     };
     declare("jobs");
-    let (deletion, drop) = (
-        confirmed("topic/delete", json!({"topic": "jobs"})),
-        confirmed("sql/execute", json!({"sql": "DROP STREAM s DELETE TOPIC"})),
-    );
+    let deletion = confirmed("topic/delete", json!({"topic": "jobs"}));
+    let drop = confirmed("sql/execute", json!({"sql": "DROP STREAM s DELETE TOPIC"}));
     assert_eq!(drop["confirm"], "jobs");
     browser.change("sql/execute", json!({"sql": "DROP STREAM s"}));
     declare("orders");

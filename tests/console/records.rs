@@ -100,7 +100,8 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
         ("newest", "needle", 37),
         ("oldest", "needle", 37),
     ] {
-        let (mut found, mut last) = (Vec::new(), Value::Null);
+        let mut found = Vec::new();
+        let mut last = Value::Null;
         while last.is_null() || last["cursor"].is_string() {
             let records;
             (records, last) = scan(

@@ -111,7 +111,8 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
 #[ignore = "slow"]
 fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
     let harness = Harness::start();
-    let ((_console, browser), before) = (harness.console(&[]), harness.state());
+    let (_console, browser) = harness.console(&[]);
+    let before = harness.state();
     for (route, request) in authenticated_routes() {
         for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
             assert!(
@@ -281,7 +282,8 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     );
 
     // This console is given the admin's config file, but must not use its credentials.
-    let (ksql, open_ksql) = (Ksql::start(true), Ksql::start(false));
+    let ksql = Ksql::start(true);
+    let open_ksql = Ksql::start(false);
     let [console, with_open_sql] = [&ksql, &open_ksql].map(|ksql| {
         let mut command = ottla(&[
             "ui",
@@ -344,7 +346,8 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                     request
                 },
             );
-            let (problem, name) = (reply.problem(), route.name);
+            let problem = reply.problem();
+            let name = route.name;
             // These routes need no permission, or return an empty list to this user.
             let is_free = [
                 "overview",
@@ -425,12 +428,10 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             .problem(),
         "login"
     );
-    let (requests, anns) = (
-        ksql.requests(),
-        format!(
-            "authorization: Basic {}",
-            STANDARD.encode(format!("ann:{SECRET}"))
-        ),
+    let requests = ksql.requests();
+    let anns = format!(
+        "authorization: Basic {}",
+        STANDARD.encode(format!("ann:{SECRET}"))
     );
     assert!(
         requests.contains(&anns)
@@ -508,7 +509,8 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
         &harness.serve.address("connect"),
     ]);
     let by_profile = Process::start(command.env("XDG_CONFIG_HOME", home.path()));
-    let ((_by_flag, browser), before) = (harness.console(&["--read-only"]), harness.state());
+    let (_by_flag, browser) = harness.console(&["--read-only"]);
+    let before = harness.state();
     for browser in [browser, Browser::open(&by_profile, None)] {
         for (route, request) in authenticated_routes() {
             let reply = browser.post(route.name, &request);
@@ -549,7 +551,8 @@ fn rule_6_cross_site_requests_are_rejected() {
     let (_serve, browser) = start_without_cluster();
     let own = format!("http://{}", browser.address);
     for route in ROUTES {
-        let (path, body) = (format!("/api/{}", route.name), example(route).to_string());
+        let path = format!("/api/{}", route.name);
+        let body = example(route).to_string();
         // Pages on other ports of this host count as same-site, so they also send the cookie.
         for (method, header, status) in [
             ("POST", ("Origin", "http://127.0.0.1:1"), 403),
@@ -687,7 +690,8 @@ fn rule_8_everything_has_a_limit() {
 #[ignore = "slow"]
 fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown() {
     let harness = Harness::start();
-    let ((console, browser), before) = (harness.console(&["--allow-connectors"]), harness.state());
+    let (console, browser) = harness.console(&["--allow-connectors"]);
+    let before = harness.state();
     for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
         let preview = browser.ask(route.name, with_field(request.clone(), "preview", true));

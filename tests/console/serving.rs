@@ -63,7 +63,8 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
             &serve.broker(),
         ]))
     };
-    let (console, unvisited) = (start(), start());
+    let console = start();
+    let unvisited = start();
     let browser = Browser::open(&console, None);
     let overview = eventually("it is checked", || {
         Some(browser.post("overview", &json!({})).json()).filter(|it| it["isPartial"] == false)

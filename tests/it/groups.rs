@@ -379,7 +379,8 @@ fn a_torn_offsets_log_loses_only_its_tail() {
             .expect("a batch")
             .header()
             .size_bytes();
-        let (size, tear) = (content.len(), content.len() - last / 2);
+        let size = content.len();
+        let tear = content.len() - last / 2;
         content.truncate(tear);
         content.resize(if is_zeroed { size } else { tear }, 0);
         std::fs::write(&log, content).expect("written");
@@ -446,7 +447,8 @@ fn every_version_of_membership_is_served() {
             "JoinGroup {version}"
         );
         assert_eq!(response.protocol_name.as_deref(), Some("range"));
-        (member.member_id, member.generation) = (response.member_id, response.generation_id);
+        member.member_id = response.member_id;
+        member.generation = response.generation_id;
         let sync = SyncGroupRequest {
             group_id: "g".to_owned(),
             generation_id: member.generation,

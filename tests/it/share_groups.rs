@@ -464,7 +464,8 @@ fn members_share_the_records_of_one_partition() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     let mut connection = create_topic_and_group(&broker, 10);
-    let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
+    let mut a = Member::join(&broker, "a");
+    let mut b = Member::join(&broker, "b");
     assert_eq!(a.fetch(4), [(0, 3, 1)]);
     assert_eq!(b.fetch(4), [(4, 7, 1)]);
     assert_eq!(
@@ -510,7 +511,8 @@ fn a_fetch_waits_for_new_or_released_records() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     let mut connection = create_topic_and_group(&broker, 3);
-    let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
+    let mut a = Member::join(&broker, "a");
+    let mut b = Member::join(&broker, "b");
     assert_eq!(a.fetch(10), [(0, 2, 1)]);
     let request = b.fetch_request(10);
     b.connection.send(&request, 2);
@@ -547,7 +549,8 @@ fn records_of_a_departed_member_are_redelivered() {
     let (_keep, dir) = data_dir();
     let broker = start(&dir);
     create_topic_and_group(&broker, 5);
-    let (mut a, mut b) = (Member::join(&broker, "a"), Member::join(&broker, "b"));
+    let mut a = Member::join(&broker, "a");
+    let mut b = Member::join(&broker, "b");
     assert_eq!(a.fetch(10), [(0, 4, 1)]);
     drop(a.connection);
     assert_eq!(b.fetch(10), [(0, 4, 2)]);

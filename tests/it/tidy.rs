@@ -221,7 +221,8 @@ fn crates_depend_only_on_lower_layers() {
     for owner in crate_names() {
         let (own_layer, _, may_use) = layer_of(&owner);
         for used in dependencies(&owner) {
-            let (layer, used) = (layer_of(&used).0, used.as_str());
+            let layer = layer_of(&used).0;
+            let used = used.as_str();
             let is_allowed =
                 layer == *own_layer || may_use.contains(&layer) || may_use.contains(&used);
             assert!(
@@ -314,7 +315,8 @@ fn crates_that_are_kept_apart_do_not_reach_each_other() {
             .collect();
         assert!(!owners.is_empty(), "a row names no crate");
         for owner in owners {
-            let (mut unvisited, mut needed) = (dependencies(&owner), BTreeSet::new());
+            let mut unvisited = dependencies(&owner);
+            let mut needed = BTreeSet::new();
             while let Some(used) = unvisited.pop() {
                 assert!(!is_among(&used, forbidden), "{owner} must not need {used}");
                 if needed.insert(used.clone()) {
@@ -574,7 +576,8 @@ fn no_marker_of_unfinished_work_is_committed() {
 
 #[test]
 fn few_tests_are_marked_as_slow() {
-    let (mut tests, mut slow) = (0_usize, 0_usize);
+    let mut tests = 0_usize;
+    let mut slow = 0_usize;
     for folder in ["src", "crates", "tests"] {
         for file in files_below(&root().join(folder), "rs") {
             let text = std::fs::read_to_string(&file).expect("a readable file");

@@ -18,7 +18,8 @@ fn records(lines: &str) -> Vec<[String; 5]> {
 
 #[test]
 fn a_file_of_version_1_opens_whole() {
-    let (broker, state) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let state = tempfile::tempdir().expect("a directory");
     let address = broker.address.to_string();
     let run = |words: &[&str]| {
         output_of(

@@ -30,12 +30,10 @@ fn produce(place: &TestEnv, topic: &str, records: &[(i32, i64, Option<&str>)]) {
             value: Some("v".into()),
         }];
         for &(partition, timestamp, value) in records {
-            let (partition, timestamp, key, value) = (
-                Some(partition),
-                Some(timestamp),
-                Some(&b"k"[..]),
-                value.map(str::as_bytes),
-            );
+            let partition = Some(partition);
+            let timestamp = Some(timestamp);
+            let key = Some(&b"k"[..]);
+            let value = value.map(str::as_bytes);
             let record = ProducerRecord {
                 topic,
                 partition,

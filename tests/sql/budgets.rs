@@ -67,7 +67,8 @@ fn every_operator_enforces_the_row_size_limit() {
         ],
     );
     // Each expression produces a 32,000-byte value.
-    let (series, text) = ("GENERATE_SERIES(n, 2000)", "LPAD('', 32000 + n + #, 'x')");
+    let series = "GENERATE_SERIES(n, 2000)";
+    let text = "LPAD('', 32000 + n + #, 'x')";
     let nested = format!("ARRAY_LENGTH(ARRAY[{}])", list(4, series));
     for columns in [
         list(4, &format!("{series} c#")),
@@ -341,10 +342,8 @@ fn an_expensive_lookup_does_not_block_the_only_request_thread() {
     let server = Server::start(command.env("TOKIO_WORKER_THREADS", "1"));
     server.run(SOURCE);
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[1]]));
-    let (before, body) = (
-        server.metric("ottla_sql_pull_queries_total"),
-        json!({ "sql": expensive_query("t WHERE k = 'a'") }).to_string(),
-    );
+    let before = server.metric("ottla_sql_pull_queries_total");
+    let body = json!({ "sql": expensive_query("t WHERE k = 'a'") }).to_string();
     let mut asker = server.connect();
     write!(
         asker,

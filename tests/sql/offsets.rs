@@ -165,10 +165,8 @@ fn a_push_query_and_print_read_a_new_partition_from_its_start() {
     let broker = Broker::start();
     let server = broker.server(&LATEST);
     server.run(SOURCE);
-    let (pushed, printed) = (
-        server.query("SELECT * FROM s EMIT CHANGES LIMIT 1;"),
-        server.query("PRINT 's' LIMIT 1;"),
-    );
+    let pushed = server.query("SELECT * FROM s EMIT CHANGES LIMIT 1;");
+    let printed = server.query("PRINT 's' LIMIT 1;");
     add_partition(&broker, 1, "new");
     assert!(printed.text().contains("value: new, partition: 1"));
     assert_eq!(pushed.lines().nth(1), Some(json!(["new"])));

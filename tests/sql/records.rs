@@ -26,10 +26,8 @@ fn avro(name: &str, fields: &str) -> String {
 type Typed = (Value, String, Value, Value);
 
 fn random_leaf(random: &mut Random) -> Typed {
-    let (number, open) = (
-        random.next_u64(),
-        json!({"type": "map", "values": "double"}),
-    );
+    let number = random.next_u64();
+    let open = json!({"type": "map", "values": "double"});
     let micros = json!({"type": "long", "logicalType": "timestamp-micros"});
     let (avro, proto, schema, value) = match random.below(8) {
         0 => (
@@ -86,8 +84,10 @@ fn random_leaf(random: &mut Random) -> Typed {
 
 /// Returns a random record, and appends its Protobuf messages to `file`, the outermost first.
 fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String) -> Typed {
-    let (mut fields, mut message, mut properties, mut record) =
-        (Vec::new(), String::new(), json!({}), json!({}));
+    let mut fields = Vec::new();
+    let mut message = String::new();
+    let mut properties = json!({});
+    let mut record = json!({});
     for number in 1..=4 {
         let field = format!("{}_f{number}", name.to_lowercase());
         let is_nested = depth > 0 && random.below(3) == 0;
@@ -99,11 +99,9 @@ fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String)
         let member = format!("{proto} {field} = {number};");
         message += &match random.below(3) {
             0 => {
-                (avro, schema, value) = (
-                    json!({"type": "array", "items": avro}),
-                    json!({"type": "array", "items": schema}),
-                    json!([value]),
-                );
+                avro = json!({"type": "array", "items": avro});
+                schema = json!({"type": "array", "items": schema});
+                value = json!([value]);
                 format!("repeated {member}")
             }
             1 => {
@@ -117,7 +115,8 @@ fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String)
             _ => member,
         };
         fields.push(json!({"name": field, "type": avro}));
-        (properties[&field], record[&field]) = (schema, value);
+        properties[&field] = schema;
+        record[&field] = value;
     }
     file.insert_str(0, &format!("message {name} {{ {message} }}"));
     (
@@ -152,7 +151,8 @@ fn leaves(path: &str, value: &Value) -> Vec<(String, String)> {
 #[test]
 #[ignore = "slow"]
 fn every_field_that_consume_prints_can_be_selected() {
-    let (place, mut random) = (TestEnv::start_with(&["schema-registry"]), Random::new(1));
+    let place = TestEnv::start_with(&["schema-registry"]);
+    let mut random = Random::new(1);
     // Each topic gets several event types.
     for name in ["A", "B", "C", "D", "E", "F", "G", "H"] {
         let mut file = String::new();
@@ -278,10 +278,8 @@ fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
 #[ignore = "slow"]
 fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
     let place = TestEnv::start_with(&["schema-registry"]);
-    let (old, many) = (
-        avro("Sale", r#"{"name": "amt", "type": "int"}"#),
-        [r#"{"amt":1}"#; 10_100].join("\n"),
-    );
+    let old = avro("Sale", r#"{"name": "amt", "type": "int"}"#);
+    let many = [r#"{"amt":1}"#; 10_100].join("\n");
     let new = r#"{"name": "amount", "type": "long", "aliases": ["amt"]}, {"name": "currency", "type": "string", "default": "EUR"}"#;
     // The other types are in the middle, which the sample leaves out.
     produce(&place, "t", "avsc", &old, &many);
@@ -344,7 +342,8 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
             r#"{{"name": "{name}", "type": {{"type": "long", "logicalType": "timestamp-{unit}"}}}}"#
         )
     };
-    let (micros, nanos) = (time("us", "micros"), time("ns", "nanos"));
+    let micros = time("us", "micros");
+    let nanos = time("ns", "nanos");
     produce(
         &place,
         "t",
@@ -514,10 +513,8 @@ fn warnings_about_inferred_values_appear_only_where_they_matter() {
 #[test]
 fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
-    let (schema, serializer) = (
-        avro("R", r#"{"name": "n", "type": "int"}"#),
-        "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer",
-    );
+    let schema = avro("R", r#"{"name": "n", "type": "int"}"#);
+    let serializer = "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer";
     // Avro writes 16 as a space.
     place.ok(&format!(
         r#"ottla topics create t; echo '{{"n": 16}}' |

@@ -92,7 +92,8 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
         "auto.offset.reset=latest",
     ]);
     server.run(&format!("{CLICKS} INSERT INTO clicks VALUES ('old', 0);"));
-    let (mut first, second) = (server.query(PUSH).lines(), server.query(PUSH));
+    let mut first = server.query(PUSH).lines();
+    let second = server.query(PUSH);
     let id = first.next().unwrap()["queryId"].clone();
     assert_eq!(server.query(PUSH).json()["error_code"], 40003);
     drop(second);
@@ -242,13 +243,11 @@ fn cross_site_and_unauthenticated_requests_are_rejected() {
     let broker = Broker::start();
     let passwords = broker.dir.path().join("passwords");
     std::fs::write(&passwords, "ann: secret").unwrap();
-    let (open, guarded) = (
-        broker.server(&[]),
-        broker.server(&[&format!(
-            "authentication.password.file={}",
-            passwords.display()
-        )]),
-    );
+    let open = broker.server(&[]);
+    let guarded = broker.server(&[&format!(
+        "authentication.password.file={}",
+        passwords.display()
+    )]);
     let posted = [
         "ksql",
         "query",

@@ -46,10 +46,8 @@ fn both_servers_agree_on_the_winner_of_conflicting_statements() {
 #[ignore = "slow"]
 fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
     let broker = Broker::start();
-    let (stays, dies) = (
-        broker.server(&SHORT_SESSIONS),
-        broker.server(&SHORT_SESSIONS),
-    );
+    let stays = broker.server(&SHORT_SESSIONS);
+    let dies = broker.server(&SHORT_SESSIONS);
     let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
     stays.run(&format!(
         "{CLICKS} {TOTALS} {}",
@@ -204,10 +202,8 @@ fn two_servers_may_run_the_same_script_at_once() {
 #[test]
 fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
     let broker = Broker::start();
-    let (stays, dies) = (
-        broker.server(&SHORT_SESSIONS[1..]),
-        broker.server(&SHORT_SESSIONS[1..]),
-    );
+    let stays = broker.server(&SHORT_SESSIONS[1..]);
+    let dies = broker.server(&SHORT_SESSIONS[1..]);
     let setup = format!("{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);");
     stays.run(&setup);
     eventually("rows from both servers", || {
@@ -246,10 +242,8 @@ fn a_scan_streams_more_rows_than_a_server_would_buffer() {
     );
     let forwarded = || servers[0].metric("ottla_sql_forwarded_pull_queries_total");
     eventually("rows from both servers", || {
-        let (before, rows) = (
-            forwarded(),
-            servers[0].rows("SELECT name FROM totals;").ok()?,
-        );
+        let before = forwarded();
+        let rows = servers[0].rows("SELECT name FROM totals;").ok()?;
         (rows.as_array()?.len() == ROWS && forwarded() > before).then_some(())
     });
     let sizes = |width: usize| {

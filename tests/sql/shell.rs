@@ -1096,12 +1096,11 @@ mod on_a_terminal {
                     .stderr(stream()),
             );
             let [rows, columns] = [99, 60].map(|cells| NonZeroU16::new(cells).unwrap());
-            let (keyboard, screen) = (
-                File::from(outside),
-                Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0))),
-            );
-            let (mut output, drawn, mut bytes) =
-                (keyboard.try_clone().unwrap(), screen.clone(), [0; 4096]);
+            let keyboard = File::from(outside);
+            let screen = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));
+            let mut output = keyboard.try_clone().unwrap();
+            let drawn = screen.clone();
+            let mut bytes = [0; 4096];
             std::thread::spawn(move || {
                 while let Ok(count @ 1..) = output.read(&mut bytes) {
                     drawn.lock().unwrap().process(&bytes[..count]);

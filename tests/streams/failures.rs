@@ -128,7 +128,8 @@ async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its
 async fn a_task_that_cannot_fetch_is_not_idle() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
-    let (cuts, is_first) = (Arc::clone(&loses), AtomicBool::new(true));
+    let cuts = Arc::clone(&loses);
+    let is_first = AtomicBool::new(true);
     let final_counts = move |app: &Topology| {
         let words = app
             .stream(Topic::<String, String>::new("words"))
@@ -173,7 +174,8 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
 /// Counts by key, and stops once at the word `wait` until the returned sender is dropped.
 fn blocking_count_topology() -> (impl FnOnce(&Topology), mpsc::Sender<()>, Arc<AtomicBool>) {
     let (go_on, waits) = mpsc::channel::<()>();
-    let (waits, is_waiting) = (Mutex::new(waits), Arc::new(AtomicBool::new(false)));
+    let waits = Mutex::new(waits);
+    let is_waiting = Arc::new(AtomicBool::new(false));
     let tell = Arc::clone(&is_waiting);
     let topology = move |app: &Topology| {
         let words = app

@@ -89,10 +89,8 @@ async fn forward_traffic(
     client.set_nodelay(true)?;
     loop {
         let request = frame(&mut client).await?;
-        let (key, version) = (
-            i16::from_be_bytes([request[4], request[5]]),
-            i16::from_be_bytes([request[6], request[7]]),
-        );
+        let key = i16::from_be_bytes([request[4], request[5]]);
+        let version = i16::from_be_bytes([request[6], request[7]]);
         let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
             (FETCH, Fault::Fetches) | (STREAMS_GROUP_HEARTBEAT, Fault::Heartbeats) => {
@@ -150,7 +148,9 @@ fn should_drop_heartbeat(
         return true;
     }
     if *loses == Fault::Repetitions && !is_joining {
-        (body.active_tasks, body.standby_tasks, body.warmup_tasks) = (None, None, None);
+        body.active_tasks = None;
+        body.standby_tasks = None;
+        body.warmup_tasks = None;
     }
     if *loses == Fault::Endpoints {
         body.partitions_by_user_endpoint = None;

@@ -239,8 +239,8 @@ async fn a_failing_dynamic_output_topic_does_not_affect_the_others() {
             ["0", "4", "8"],
             "{guarantee}"
         );
-        let (mut compacted, mut dead) =
-            (kafka.texts("out-1", 3).await, kafka.texts("dead", 3).await);
+        let mut compacted = kafka.texts("out-1", 3).await;
+        let mut dead = kafka.texts("dead", 3).await;
         compacted.sort();
         dead.sort();
         assert_eq!(

@@ -33,7 +33,8 @@ async fn get(address: &str, path: &str) -> String {
 
 #[tokio::test]
 async fn metrics_and_probes_are_served_until_the_application_ends() {
-    let (kafka, address) = (Fixture::new(1).await, free_address().to_string());
+    let kafka = Fixture::new(1).await;
+    let address = free_address().to_string();
     let app = start_and_wait(kafka.streams(count_by_key).metrics_listener(&address)).await;
     kafka.say("a a").await;
     wait_until_async("the commit", async || app.counters().processed == 2).await;
@@ -77,10 +78,8 @@ async fn metrics_and_probes_are_served_until_the_application_ends() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_commit_is_reported_as_a_stall_with_its_lag() {
-    let (loses, address) = (
-        Arc::new(Mutex::new(Fault::Nothing)),
-        free_address().to_string(),
-    );
+    let loses = Arc::new(Mutex::new(Fault::Nothing));
+    let address = free_address().to_string();
     let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
     let app = start_and_wait(
         kafka

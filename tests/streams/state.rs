@@ -373,10 +373,8 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
 
 #[tokio::test]
 async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
-    let (data, state) = (
-        tempfile::tempdir().expect("a directory"),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let data = tempfile::tempdir().expect("a directory");
+    let state = tempfile::tempdir().expect("a directory");
     let [logs, copy, backup] = ["logs", "copy", "backup"].map(|name| data.path().join(name));
     let properties = [
         &FAST_REBALANCE[..],

@@ -34,10 +34,8 @@ pub(crate) async fn grow(kafka: &Fixture, topic: &str) {
 
 /// Copies `words` to `out`. A record sets the first flag, then blocks until the second is set.
 fn gated_copy() -> (impl FnOnce(&Topology), Arc<AtomicBool>, Arc<AtomicBool>) {
-    let (entered, gate) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let entered = Arc::new(AtomicBool::new(false));
+    let gate = Arc::new(AtomicBool::new(false));
     let hold = (Arc::clone(&entered), Arc::clone(&gate));
     let copy = move |app: &Topology| {
         let held = app.stream(WORDS).filter(move |_| {

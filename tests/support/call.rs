@@ -65,7 +65,8 @@ impl Call {
 
     /// Builds the command with default signal handling, in case the test process ignores signals.
     pub fn with_default_signals(&self) -> Command {
-        let (wanted, mut command) = (self.command.as_std(), Command::new("env"));
+        let wanted = self.command.as_std();
+        let mut command = Command::new("env");
         command
             .args(default_signals())
             .arg(wanted.get_program())

@@ -77,11 +77,10 @@ impl Cluster {
             .map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2]))
             .collect();
         let node = |id: u16| {
-            let (port, controller_port) = (ports[usize::from(id) - 1], ports[usize::from(id) + 2]);
-            let (properties, data) = (
-                dir.path().join(format!("{id}.properties")),
-                dir.path().join(format!("data-{id}")),
-            );
+            let port = ports[usize::from(id) - 1];
+            let controller_port = ports[usize::from(id) + 2];
+            let properties = dir.path().join(format!("{id}.properties"));
+            let data = dir.path().join(format!("data-{id}"));
             let text = format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\nlog.dirs={}\n\
                  listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\ncontroller.listener.names=CONTROLLER\n\
@@ -221,7 +220,8 @@ impl Cluster {
                     .expect("connects"),
             );
         }
-        let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
+        let client_software_name = "test".to_owned();
+        let client_software_version = "1".to_owned();
         let request = ApiVersionsRequest {
             client_software_name,
             client_software_version,
@@ -249,7 +249,8 @@ impl Cluster {
 
     /// Waits until all brokers see the topic's replicas in sync. Returns each partition's leader.
     pub async fn whole(&self, topic: &str) -> BTreeMap<i32, i32> {
-        let (admin, mut leaders) = (self.admin().await, None);
+        let admin = self.admin().await;
+        let mut leaders = None;
         wait_until_async(format!("all replicas of {topic} are in sync"), async || {
             self.await_same_metadata().await;
             let Ok(found) = admin

@@ -169,7 +169,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn serve(client: TcpStream, server: TcpStream, delay: Duration, rounds: Option<Arc<Rounds>>) {
-    let (client, server) = (Arc::new(client), Arc::new(server));
+    let client = Arc::new(client);
+    let server = Arc::new(server);
     let Some(rounds) = rounds else {
         forward(&client, &server, delay, |_| true);
         forward(&server, &client, delay, |_| true);
@@ -178,7 +179,8 @@ fn serve(client: TcpStream, server: TcpStream, delay: Duration, rounds: Option<A
 
     // A request starts with its API key, version and correlation id, and a response with that id.
     let by_correlation_id = Arc::new(Mutex::new(HashMap::new()));
-    let (request_rounds, requests) = (Arc::clone(&rounds), Arc::clone(&by_correlation_id));
+    let request_rounds = Arc::clone(&rounds);
+    let requests = Arc::clone(&by_correlation_id);
     forward(&client, &server, delay, move |request| {
         let Some(count) = request_rounds.on_request(i16::from_be_bytes([request[0], request[1]]))
         else {
@@ -203,7 +205,8 @@ fn forward(
     delay: Duration,
     admit: impl Fn(&[u8]) -> bool + Send + 'static,
 ) {
-    let (from, to) = (Arc::clone(from), Arc::clone(to));
+    let from = Arc::clone(from);
+    let to = Arc::clone(to);
     let (sender, frames) = mpsc::channel();
     thread::spawn(move || {
         std::iter::from_fn(|| read_frame(&from))

@@ -123,10 +123,8 @@ impl CompactedTopic {
                 }
             }
             let found = found?;
-            let (partitions, replication_factor) = (
-                found.partitions.len(),
-                found.partition(0).map_or(0, |it| it.replicas.len()),
-            );
+            let partitions = found.partitions.len();
+            let replication_factor = found.partition(0).map_or(0, |it| it.replicas.len());
             let partition = TopicPartition::new(name, 0);
             Ok(CompactedTopic {
                 cluster: cluster.clone(),
@@ -142,10 +140,8 @@ impl CompactedTopic {
     /// Returns the topic's `cleanup.policy`.
     pub fn cleanup_policy(&self) -> BoxFuture<'_, Result<String, ClientError>> {
         Box::pin(async move {
-            let (admin, resources) = (
-                Admin::new(self.cluster.clone()),
-                [ConfigResource::topic(self.partition.topic.as_str())],
-            );
+            let admin = Admin::new(self.cluster.clone());
+            let resources = [ConfigResource::topic(self.partition.topic.as_str())];
             let mut attempts = self.cluster.attempts("describing the topic");
             loop {
                 match admin
@@ -200,7 +196,9 @@ impl CompactedTopic {
             if data.error_code != 0 && position.next.is_none() {
                 // The end stays unknown until the next read.
                 let first = self.first_offset().await?;
-                (position.next, position.start, position.end) = (Some(first), first, i64::MAX);
+                position.next = Some(first);
+                position.start = first;
+                position.end = i64::MAX;
                 return Ok(());
             }
             if data.error_code != 0 || data.diverging_epoch.end_offset >= 0 {
@@ -209,11 +207,9 @@ impl CompactedTopic {
                     position.offset()
                 )));
             }
-            (position.next, position.start, position.end) = (
-                Some(position.offset()),
-                data.log_start_offset,
-                data.high_watermark,
-            );
+            position.next = Some(position.offset());
+            position.start = data.log_start_offset;
+            position.end = data.high_watermark;
             apply_batches(
                 &data
                     .records

@@ -308,7 +308,8 @@ impl Pool {
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
         self.outages.broker_reached(&format_address(server));
         let ended = connection.watch_close(self.max_idle);
-        let (broken, slots) = (Arc::clone(&self.broken), Arc::downgrade(&self.slots));
+        let broken = Arc::clone(&self.broken);
+        let slots = Arc::downgrade(&self.slots);
         tokio::spawn(async move {
             if ended.await {
                 if let Some(slots) = slots.upgrade() {

@@ -98,14 +98,12 @@ impl ApiCall {
 
     /// Returns a short-form CLI command, such as `topics create`, with the connection flags.
     pub(crate) fn short(&self, command: &str, operands: &[&str], flags: &str) -> String {
-        let (words, connection) = (
-            operands
-                .iter()
-                .map(|it| shell_word(it))
-                .collect::<Vec<_>>()
-                .join(" "),
-            self.clients().cli_flags(),
-        );
+        let words = operands
+            .iter()
+            .map(|it| shell_word(it))
+            .collect::<Vec<_>>()
+            .join(" ");
+        let connection = self.clients().cli_flags();
         if operands.iter().any(|operand| operand.starts_with('-')) {
             return format!("ottla {command}{flags}{connection} -- {words}");
         }

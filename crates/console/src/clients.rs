@@ -208,10 +208,8 @@ impl Clients {
     pub(crate) async fn check_login_if_older(&self, age: Duration) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
         if self.login.is_some() && checked.elapsed() >= age {
-            let (config, is_revoked) = (
-                self.config(ClientKind::Admin, &[])?,
-                Arc::clone(&self.is_revoked),
-            );
+            let config = self.config(ClientKind::Admin, &[])?;
+            let is_revoked = Arc::clone(&self.is_revoked);
             let check = tokio::spawn(async move {
                 match Cluster::connect(&config, CLIENT_ID).await {
                     Ok(cluster) => cluster.close(),

@@ -65,7 +65,9 @@ pub(crate) fn error_response(problem: &Problem) -> Response<Bytes> {
 
 /// Returns the number of commas and brackets outside strings.
 fn count_json_items(json: &[u8]) -> usize {
-    let (mut items, mut in_string, mut is_escaped) = (0, false, false);
+    let mut items = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
     for &byte in json {
         items += usize::from(!in_string && matches!(byte, b',' | b'[' | b'{'));
         in_string ^= byte == b'"' && !is_escaped;
@@ -100,10 +102,8 @@ fn parse(route: &Route, body: &[u8]) -> Result<Value> {
 
 impl Dispatcher {
     pub(crate) fn new(clusters: Vec<Sessions>, work: ThreadSpawner) -> Dispatcher {
-        let (scans, live_views) = (
-            Permits::new(MAX_STREAMS, "scans"),
-            Permits::new(MAX_STREAMS, "live views and SQL queries"),
-        );
+        let scans = Permits::new(MAX_STREAMS, "scans");
+        let live_views = Permits::new(MAX_STREAMS, "live views and SQL queries");
         Dispatcher {
             clusters,
             work,
@@ -134,10 +134,8 @@ impl Dispatcher {
         request: Request<Bytes>,
     ) -> Result<Response<Bytes>> {
         let sessions = self.cluster(request.headers())?;
-        let (visitor, caller) = (
-            sessions.visitor(request.headers()),
-            Caller::from_request(&request),
-        );
+        let visitor = sessions.visitor(request.headers());
+        let caller = Caller::from_request(&request);
         if let Some(login) = visitor
             .as_ref()
             .and_then(|visitor| visitor.sampler.clients.login.as_ref())
@@ -255,7 +253,8 @@ impl Dispatcher {
 
     /// Describes the session. An unauthenticated user gets only the cluster names.
     fn session(&self, sessions: &Sessions, visitor: Option<&SessionUser>) -> Value {
-        let (settings, is_in) = (&sessions.settings, visitor.is_some());
+        let settings = &sessions.settings;
+        let is_in = visitor.is_some();
         let has_choice = self.clusters.len() > 1;
         let told = |text: &str| {
             if is_in {
@@ -400,7 +399,8 @@ async fn preview_or_apply(
     );
     tracing::info!("{}", escape::line(&line));
     call.sampler.mark_changed().await;
-    (effect["sentences"], effect["warnings"], effect["isDone"]) =
-        (json!([done?]), json!([]), true.into());
+    effect["sentences"] = json!([done?]);
+    effect["warnings"] = json!([]);
+    effect["isDone"] = true.into();
     Ok(effect)
 }

@@ -31,10 +31,9 @@ pub fn round_trip_cursor(text: &str) -> Option<String> {
 
 /// Returns whether a filter matches a record, or why the filter is invalid.
 pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, String> {
-    let (searches, record) = (
-        filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?,
-        record("t", key, value),
-    );
+    let searches =
+        filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?;
+    let record = record("t", key, value);
     Ok(searches
         .iter()
         .all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))

@@ -74,10 +74,8 @@ pub(crate) fn paginate<'a, T>(
     } else if is_descending {
         rows.reverse();
     }
-    let (offset, limit) = (
-        call.count("offset", 0, usize::MAX)?,
-        call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
-    );
+    let offset = call.count("offset", 0, usize::MAX)?;
+    let limit = call.count("limit", DEFAULT_ROWS, MAX_ROWS)?;
     Ok(Page {
         total: rows.len(),
         rows: rows.into_iter().skip(offset).take(limit).collect(),

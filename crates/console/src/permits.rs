@@ -47,12 +47,11 @@ impl Permits {
     }
 
     pub(crate) fn take(&self, taker: &PermitOwner) -> Result<Permit> {
-        let (Permits { most, what, .. }, mut refusal) = (self, None);
+        let Permits { most, what, .. } = self;
+        let mut refusal = None;
         self.held.send_if_modified(|held| {
-            let (own, all) = (
-                held.get(taker).copied().unwrap_or(0),
-                held.values().sum::<usize>(),
-            );
+            let own = held.get(taker).copied().unwrap_or(0);
+            let all = held.values().sum::<usize>();
             let most_own = if matches!(taker, PermitOwner::User(..)) {
                 most / 2
             } else {

@@ -77,7 +77,8 @@ pub(crate) async fn add(
             .iter()
             .filter_map(|name| Some((name.clone(), call.first_id(name)?.into()))),
     );
-    (pinned["cluster"], pinned["topics"]) = (cluster_identity(call).await?.into(), found.into());
+    pinned["cluster"] = cluster_identity(call).await?.into();
+    pinned["topics"] = found.into();
     Ok(())
 }
 

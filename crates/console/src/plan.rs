@@ -36,7 +36,8 @@ impl<'a> ChangePlan<'a> {
         command: String,
         apply: LocalFuture<'a, Result<String>>,
     ) -> ChangePlan<'a> {
-        let (sentences, topics) = (vec![effect], BTreeSet::new());
+        let sentences = vec![effect];
+        let topics = BTreeSet::new();
         ChangePlan {
             sentences,
             warnings: Vec::new(),

@@ -272,10 +272,8 @@ pub(crate) fn single_result<K, T>(results: ottla_client::admin::Results<K, T>) -
 
 /// Fails if any item of an admin call failed. The error states whether other items succeeded.
 pub(crate) fn require_all_ok<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
-    let (total, mut errors) = (
-        results.len(),
-        results.into_values().filter_map(|result| result.err()),
-    );
+    let total = results.len();
+    let mut errors = results.into_values().filter_map(|result| result.err());
     let Some(first) = errors.next().map(Problem::from) else {
         return Ok(());
     };

@@ -124,11 +124,10 @@ impl RestClient {
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let (body, mut retries) = (
-            body.map(|body| Bytes::from(body.to_string()))
-                .unwrap_or_default(),
-            0,
-        );
+        let body = body
+            .map(|body| Bytes::from(body.to_string()))
+            .unwrap_or_default();
+        let mut retries = 0;
         loop {
             let request = self
                 .request(method.clone(), path, "application/json")

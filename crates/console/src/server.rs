@@ -41,7 +41,8 @@ pub(crate) async fn start(
     )
     .await?;
     settings.endpoint.port = socket.local_addr()?.port();
-    let (settings, work) = (Arc::new(settings), ThreadSpawner::default());
+    let settings = Arc::new(settings);
+    let work = ThreadSpawner::default();
     let token = token
         .map_or_else(sessions::random_secret, Ok)
         .map_err(|problem| anyhow::Error::msg(problem.message))?;
@@ -129,7 +130,8 @@ fn create_sessions(
     work: &ThreadSpawner,
     token: &Secret,
 ) -> anyhow::Result<Vec<Sessions>> {
-    let (mut all, is_alone) = (Vec::new(), others.is_empty());
+    let mut all = Vec::new();
+    let is_alone = others.is_empty();
     let others = others.into_iter().map(|mut other| {
         other.endpoint.port = first.endpoint.port;
         Arc::new(other)

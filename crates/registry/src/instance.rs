@@ -146,11 +146,9 @@ impl Instance {
             .path_and_query()
             .map_or("/", |path| path.as_str())
             .to_owned();
-        let (mut url, mut leader, deadline) = (
-            url.to_owned(),
-            self.leader.clone(),
-            Instant::now() + WRITE_LOCK_TIMEOUT,
-        );
+        let mut url = url.to_owned();
+        let mut leader = self.leader.clone();
+        let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
         loop {
             *request.uri_mut() = format!("{url}{path}")
                 .parse()

@@ -131,7 +131,8 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
 
 /// Connects to the brokers, retrying while they start up. Authentication errors are not retried.
 async fn connect(config: &Config) -> anyhow::Result<Cluster> {
-    let (began, mut has_warned) = (Instant::now(), false);
+    let began = Instant::now();
+    let mut has_warned = false;
     loop {
         match Cluster::connect(&config.client, "schema-registry").await {
             Ok(cluster) => return Ok(cluster),

@@ -155,7 +155,8 @@ impl Topic {
 
     /// Tails the topic and applies new records. Returns only if already-read records were lost.
     pub(crate) async fn follow(&self, mut position: ReadPosition) {
-        let (name, mut failures) = (self.name(), 0_u32);
+        let name = self.name();
+        let mut failures = 0_u32;
         loop {
             let start = position.start();
             match self

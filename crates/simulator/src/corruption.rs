@@ -51,7 +51,8 @@ impl World<'_> {
         topic: &str,
         partition: i32,
     ) -> Result<bool> {
-        let (machine, image) = (&self.machines[index], self.checker.image());
+        let machine = &self.machines[index];
+        let image = self.checker.image();
         let Some(key) = image.topics.topic(topic).map(|topic| (topic.id, partition)) else {
             return Ok(false);
         };

@@ -107,10 +107,8 @@ pub(crate) fn corrupt(
     random: &mut Random,
 ) -> Vec<u8> {
     let mut damaged = sound.to_vec();
-    let (at, size) = (
-        random.below(sound.len() as u64) as usize,
-        pick(random, &[64, 128, 512]),
-    );
+    let at = random.below(sound.len() as u64) as usize;
+    let size = pick(random, &[64, 128, 512]);
     let block = at / size * size..(at / size * size + size).min(sound.len());
     match random.below(if has_checksums { 4 } else { 2 }) {
         0 => damaged[block].fill(0),
@@ -168,8 +166,10 @@ pub(crate) fn damaged_range(sound: &[u8], damaged: &[u8]) -> Option<(usize, Rang
         .into_iter()
         .filter(|(place, _)| sound[place.clone()] != damaged[place.clone()])
         .collect();
-    let ((first, from), (last, to)) = (hit.first()?, hit.last()?);
-    let (was, is) = (&sound[first.clone()], &damaged[first.clone()]);
+    let (first, from) = hit.first()?;
+    let (last, to) = hit.last()?;
+    let was = &sound[first.clone()];
+    let is = &damaged[first.clone()];
     (was[LENGTH] != is[LENGTH] || was[MAGIC_POSITION..] != is[MAGIC_POSITION..])
         .then(|| (last.end, *from.start()..=*to.end()))
 }
@@ -205,7 +205,8 @@ mod tests {
                 .take_while(|(offset, batch)| batch.header().base_offset == *offset)
                 .count();
             assert_eq!(in_order as i64, *offsets.start());
-            let (path, damaged) = (PathBuf::from("0.log"), content[..end].to_vec());
+            let path = PathBuf::from("0.log");
+            let damaged = content[..end].to_vec();
             let damage = Damage {
                 part: FileKind::Segment,
                 path,

@@ -293,7 +293,8 @@ impl FaultRound {
             )
             .unwrap_or(index);
         }
-        let (host, node_id) = (world.machines[index].host, world.machines[index].node_id);
+        let host = world.machines[index].host;
+        let node_id = world.machines[index].node_id;
         world.log_event(
             "fault",
             &format!(
@@ -667,7 +668,8 @@ impl FaultRound {
         is_unreadable: bool,
     ) -> Result<()> {
         let image = world.checker.image();
-        let (mut topic, mut partition) = (self.topic, self.partition);
+        let mut topic = self.topic;
+        let mut partition = self.partition;
         if part == FileKind::CoordinatorSegment {
             let mut all = vec![
                 (OFFSETS_TOPIC, 0),
@@ -920,7 +922,8 @@ impl FaultRound {
             self.disk(world, index)
         };
         let machine = &world.machines[index];
-        let (disk, id) = (machine.disks[place], machine.id());
+        let disk = machine.disks[place];
+        let id = machine.id();
         let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
         // Raft cannot tolerate a voter losing its state, so only `replace_voter` may wipe one.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
@@ -1130,7 +1133,8 @@ impl FaultRound {
     /// Replaces the disks of a voter in a healthy cluster or after a crash of all nodes, sometimes
     /// misformatting them at first.
     pub(crate) fn replace_voter(&mut self, world: &mut World<'_>) -> Result<()> {
-        let (index, voters) = (self.victim, &world.plan.controllers);
+        let index = self.victim;
+        let voters = &world.plan.controllers;
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
             return Ok(());
         }

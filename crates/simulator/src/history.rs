@@ -292,7 +292,8 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         verify_bucket(world)?;
     }
 
-    let (mut directories, mut killed) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut killed = Vec::new();
     for index in active_machines(world) {
         let deadline_ns = world.kernel.now_ns + STOP_TIMEOUT_NS;
         world.stop(index, STOP_TIMEOUT_NS)?;

@@ -378,7 +378,8 @@ impl World<'_> {
 
     /// Moves a machine's replicas of `partitions` to another of its disks.
     pub(crate) fn move_replicas(&mut self, index: usize, partitions: &[(&str, i32)]) -> Result<()> {
-        let (image, machine) = (self.checker.image(), &self.machines[index]);
+        let image = self.checker.image();
+        let machine = &self.machines[index];
         let plan = |&(topic, partition): &(&str, i32)| {
             let now = image
                 .topics

@@ -138,7 +138,9 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         .filter(|&cpu| allowed.is_set(cpu).unwrap_or(false))
         .take(options.jobs)
         .collect();
-    let (started, next, is_stopped) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
+    let started = Instant::now();
+    let next = AtomicU64::new(0);
+    let is_stopped = AtomicBool::new(false);
     let outcomes = Mutex::new(BTreeMap::new());
     let work = |processor: usize| -> Result<()> {
         // Pin to one CPU, which is fastest because the simulator and its programs never run in

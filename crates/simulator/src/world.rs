@@ -104,7 +104,8 @@ impl<'a> World<'a> {
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
         kernel.has_nowait = !seed.is_multiple_of(5);
         let (machines, clients, triggers, tools, output, started_clients) = Default::default();
-        let (checker, root) = (InvariantChecker::new(plan.syncs_all), root.to_owned());
+        let checker = InvariantChecker::new(plan.syncs_all);
+        let root = root.to_owned();
         if is_tiered {
             plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
@@ -281,7 +282,8 @@ impl<'a> World<'a> {
             return Ok(());
         }
         machine.write_mount_tables(self.plan.has_fstab)?;
-        let (host, directory) = (machine.host, machine.directory.clone());
+        let host = machine.host;
+        let directory = machine.directory.clone();
         self.log_event(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"]
             .map(str::to_owned)
@@ -304,7 +306,8 @@ impl<'a> World<'a> {
             .iter()
             .flat_map(|it| &it.disks)
             .any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
-        let (machine, mut bad_disks) = (&self.machines[index], self.bad_disks(index));
+        let machine = &self.machines[index];
+        let mut bad_disks = self.bad_disks(index);
         let health = |place: &usize| self.kernel.disks[machine.disks[*place]].health;
         let filled_disks = bad_disks
             .iter()
@@ -389,10 +392,8 @@ impl<'a> World<'a> {
         topics: Vec<(String, i32)>,
     ) -> Result<ProcessId> {
         self.started_clients += 1;
-        let (name, group_protocol) = (
-            format!("c{}", self.started_clients),
-            self.plan.group_protocol.to_owned(),
-        );
+        let name = format!("c{}", self.started_clients);
+        let group_protocol = self.plan.group_protocol.to_owned();
         self.log_event(
             &format!("{role:?}"),
             format!("is started as {name} on {host} {id}").trim_end(),
@@ -880,8 +881,8 @@ impl<'a> World<'a> {
             .iter_mut()
             .find(|client| client.process == Some(process))
         {
-            (client.process, client.starts_at_ns) =
-                (None, again_ns.filter(|_| end != ProcessExit::Exit(0)));
+            client.process = None;
+            client.starts_at_ns = again_ns.filter(|_| end != ProcessExit::Exit(0));
         } else if let Some(index) = self.machine_of(process) {
             let has_twin = self
                 .machines
@@ -890,11 +891,9 @@ impl<'a> World<'a> {
                 .count()
                 > 1;
             let machine = &mut self.machines[index];
-            let (life, id, host) = (
-                machine.life.take().context("a life")?,
-                machine.id(),
-                machine.host,
-            );
+            let life = machine.life.take().context("a life")?;
+            let id = machine.id();
+            let host = machine.host;
             let is_unfenced = self
                 .checker
                 .image()

@@ -45,7 +45,8 @@ pub(crate) fn wait<T>(future: impl Future<Output = T>) -> Result<T, StreamsError
     use std::task::{Context, Poll};
 
     let _entered = handle()?.enter();
-    let (mut future, waker) = (pin!(tokio::task::unconstrained(future)), thread_waker());
+    let mut future = pin!(tokio::task::unconstrained(future));
+    let waker = thread_waker();
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(value) => return Ok(value),

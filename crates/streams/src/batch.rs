@@ -40,7 +40,8 @@ impl Batch {
         properties: impl IntoIterator<Item = (&'a str, &'a str)>,
         topology: impl FnOnce(&Topology),
     ) -> Result<Batch, StreamsError> {
-        let (plan, mut settings) = (Topology::build("batch", topology)?, Settings::default());
+        let plan = Topology::build("batch", topology)?;
+        let mut settings = Settings::default();
         let description = plan.description.clone();
         if description.sinks.iter().any(|sink| !sink.internal)
             || description.subtopologies.iter().any(|part| part.global)
@@ -161,10 +162,8 @@ impl Batch {
             let is_done = task.process(0, usize::MAX)? == 0 && task.flush(0)?;
             for output in task.outputs().iter() {
                 if let Destination::Sink(sink) = output.destination {
-                    let (key, value) = (
-                        output.key.map(Bytes::copy_from_slice),
-                        output.value.map(Bytes::copy_from_slice),
-                    );
+                    let key = output.key.map(Bytes::copy_from_slice);
+                    let value = output.value.map(Bytes::copy_from_slice);
                     self.pending.push_back((
                         sink,
                         Record {

@@ -202,15 +202,13 @@ impl State {
             buffer.slots.reserve(buffer.expected);
             buffer.by_key.reserve(buffer.expected);
         }
-        let (at, slot) = (
-            buffer.slots.len(),
-            Slot {
-                key: key.into(),
-                value,
-                committed: may_exist,
-                held: None,
-            },
-        );
+        let at = buffer.slots.len();
+        let slot = Slot {
+            key: key.into(),
+            value,
+            committed: may_exist,
+            held: None,
+        };
         self.written_bytes += key.len() + size_of::<Slot>() + 64;
         buffer.by_key.insert(slot.key.clone(), at);
         if let Some(ordered) = buffer.ordered.as_mut().filter(|_| slot.needs_write()) {

@@ -94,7 +94,8 @@ fn list<C: FromIterator<T> + 'static, T: Data>() -> Option<Format<C>>
 where
     for<'a> &'a C: IntoIterator<Item = &'a T>,
 {
-    let (written, read) = (T::format()?, T::format()?);
+    let written = T::format()?;
+    let read = T::format()?;
     Some(Format::new(
         move |topic, list: &C, out| {
             list.into_iter()
@@ -110,7 +111,8 @@ fn set<C: FromIterator<T> + 'static, T: Data>() -> Option<Format<C>>
 where
     for<'a> &'a C: IntoIterator<Item = &'a T>,
 {
-    let (written, read) = (T::format()?, T::format()?);
+    let written = T::format()?;
+    let read = T::format()?;
     Some(Format::new(
         move |topic, set: &C, out| {
             put_sorted(set, out, |element, out| {

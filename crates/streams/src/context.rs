@@ -134,7 +134,8 @@ impl Cx {
         if timestamp < 0 {
             return Err(negative_timestamp_error(timestamp));
         }
-        (self.record.timestamp, self.arrived) = (timestamp, timestamp);
+        self.record.timestamp = timestamp;
+        self.arrived = timestamp;
         if timestamp > self.stream_time {
             self.stream_time = timestamp;
             if !Arc::ptr_eq(&self.advanced_by.0, &self.record.topic) {
@@ -252,7 +253,8 @@ impl Cx {
             return Ok(());
         }
         let row = stored.map(split_timestamp).transpose()?;
-        let (mut timestamp, mut version) = (row.map_or(self.record.timestamp, |row| row.0), None);
+        let mut timestamp = row.map_or(self.record.timestamp, |row| row.0);
+        let mut version = None;
         if description.kind == StoreKind::Suppression {
             timestamp = self.now_ms;
             version = row.and_then(|_| {
@@ -372,7 +374,8 @@ impl Cx {
             self.deferred.len(),
             self.calls.len(),
         );
-        let (timestamp, headers) = (self.record.timestamp, self.record.headers.clone());
+        let timestamp = self.record.timestamp;
+        let headers = self.record.headers.clone();
         let error = match catch_unwind(AssertUnwindSafe(|| work(self))) {
             Ok(Ok(())) => {
                 return self
@@ -394,7 +397,8 @@ impl Cx {
         self.outputs.truncate(mark.1);
         self.deferred.truncate(mark.2);
         self.calls.truncate(mark.3);
-        (self.record.timestamp, self.record.headers) = (timestamp, headers);
+        self.record.timestamp = timestamp;
+        self.record.headers = headers;
         match error.downcast::<DeserializeError>() {
             Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0),
             Err(error) => self.handle(Stage::Processing, row, &error),
@@ -434,7 +438,8 @@ impl Cx {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));
         }
-        let (source, settings) = (self.source.clone(), self.settings.clone());
+        let source = self.source.clone();
+        let settings = self.settings.clone();
         let (key, value) = row.map_or(source.pair(), |(key, value)| (Some(key), value));
         let failure = Failure {
             stage,

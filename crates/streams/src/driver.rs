@@ -434,17 +434,16 @@ impl TestDriver {
         value: Option<&V>,
         timestamp: i64,
     ) {
-        let ((keys, values), name) = (self.formats(topic), topic.name());
+        let (keys, values) = self.formats(topic);
+        let name = topic.name();
         let partitioner = topic
             .partitioner
             .as_ref()
             .or_else(|| self.input(name)?.partitioner.as_ref());
         let number = partitioner.and_then(|partitioner| partitioner.number(key));
         let partition = number.map(|number| partition_for_number(number, self.partitions_in(name)));
-        let (key, value) = (
-            or_panic(keys.encode(name, key)),
-            or_panic(value.map_or(Ok(None), |value| values.encode(name, value))),
-        );
+        let key = or_panic(keys.encode(name, key));
+        let value = or_panic(value.map_or(Ok(None), |value| values.encode(name, value)));
         or_panic(self.pipe(
             name,
             RawRecord {
@@ -460,7 +459,8 @@ impl TestDriver {
         topic: &Topic<K, V>,
         from: usize,
     ) -> Vec<(K, Option<V>, i64)> {
-        let ((keys, values), name) = (self.formats(topic), topic.name());
+        let (keys, values) = self.formats(topic);
+        let name = topic.name();
         let decode = |record: &RawRecord| {
             let key = or_panic(keys.decode(name, record.key.as_deref()))
                 .ok_or_else(|| format!("{name} has a null key; read it as an Option"));
@@ -535,10 +535,8 @@ impl TestDriver {
                 } else {
                     Arc::default()
                 };
-                let (task, queues) = (
-                    self.new_task(id, partition, &store),
-                    vec![None; subtopology.inputs.len()],
-                );
+                let task = self.new_task(id, partition, &store);
+                let queues = vec![None; subtopology.inputs.len()];
                 self.slots.push(TaskSlot {
                     subtopology: id,
                     partition,
@@ -614,7 +612,8 @@ impl TestDriver {
                 }
             }
             store.apply(task.take_writes());
-            (self.slots[at].task, self.slots[at].store) = (task, store);
+            self.slots[at].task = task;
+            self.slots[at].store = store;
         }
         for at in 0..self.queues.len() {
             let queue = &mut self.queues[at];
@@ -644,17 +643,15 @@ impl TestDriver {
             return log.records.push(record);
         };
         log.records.push(record.clone());
-        let (
-            at,
-            RawRecord {
-                key,
-                value,
-                timestamp,
-                headers,
-                offset,
-                ..
-            },
-        ) = (first + partition as usize, record);
+        let at = first + partition as usize;
+        let RawRecord {
+            key,
+            value,
+            timestamp,
+            headers,
+            offset,
+            ..
+        } = record;
         let queue = &mut self.queues[at];
         queue.records.push(Record {
             offset,
@@ -684,10 +681,8 @@ impl TestDriver {
     }
 
     fn poll(&mut self) -> Option<usize> {
-        let (first, mut place) = (
-            (!self.heap.is_empty()).then(|| self.heap.swap_remove(0))?,
-            0,
-        );
+        let first = (!self.heap.is_empty()).then(|| self.heap.swap_remove(0))?;
+        let mut place = 0;
         while let Some(child) = (2 * place + 1..self.heap.len())
             .take(2)
             .min_by_key(|child| self.head_time(*child))

@@ -50,14 +50,12 @@ impl Order {
         let is_negative =
             |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
         let or = |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
-        let (starts_negative, ends_negative) =
-            (from == Unbounded || is_negative(&from), is_negative(&to));
+        let starts_negative = from == Unbounded || is_negative(&from);
+        let ends_negative = is_negative(&to);
         let mut parts = Vec::new();
         if starts_negative {
-            let (smallest, largest) = (
-                from.clone(),
-                if ends_negative { to.clone() } else { Unbounded },
-            );
+            let smallest = from.clone();
+            let largest = if ends_negative { to.clone() } else { Unbounded };
             let reverse = matches!(self, Order::Float(_));
             let (first, last) = if reverse {
                 (largest, smallest)

@@ -67,7 +67,8 @@ fn parse(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     let [1 | 2] = fields.array().ok()? else {
         return None;
     };
-    let (time, mut numbers) = (fields.i64().ok()?, Vec::new());
+    let time = fields.i64().ok()?;
+    let mut numbers = Vec::new();
     for _ in 0..fields.i32().unwrap_or(0) {
         numbers.push((
             String::from_utf8(fields.sized().ok()??.to_vec()).ok()?,

@@ -213,10 +213,9 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     false
                 },
             )?;
-            let (expired, reader) = (
-                newest?.saturating_sub(self.description.stores[self.store].retention_ms.max(1)),
-                self.clone(),
-            );
+            let expired =
+                newest?.saturating_sub(self.description.stores[self.store].retention_ms.max(1));
+            let reader = self.clone();
             let read = move |(key, stored): (Blob, Blob)| {
                 let TimedKey { key, time, extra } = TimedKey::parse(&key)?;
                 let (start, end) =
@@ -274,10 +273,8 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         key: &[u8],
         stored: &[u8],
     ) -> Result<Option<Entry<K, V>>, StreamsError> {
-        let (topic, (timestamp, value)) = (
-            &self.description.stores[self.store].format_topic,
-            split_timestamp(stored)?,
-        );
+        let topic = &self.description.stores[self.store].format_topic;
+        let (timestamp, value) = split_timestamp(stored)?;
         let key = self
             .key
             .decode(topic, Some(key))

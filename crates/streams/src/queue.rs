@@ -62,14 +62,12 @@ impl Queue {
     }
 
     pub(crate) fn first(&self) -> Option<(&QueuedRecord, Pair<'_>)> {
-        let (record, buffer) = (
-            self.records.front()?,
-            if self.in_front > 0 {
-                &*self.front
-            } else {
-                &self.back
-            },
-        );
+        let record = self.records.front()?;
+        let buffer = if self.in_front > 0 {
+            &*self.front
+        } else {
+            &self.back
+        };
         Some((record, record.extent.of(buffer)))
     }
 
@@ -125,7 +123,8 @@ impl Queue {
         if self.is_empty()
             && self.front.capacity().max(self.back.capacity()) > MAX_IDLE_BUFFER_BYTES
         {
-            (self.front, self.back) = (Arc::default(), Vec::new());
+            self.front = Arc::default();
+            self.back = Vec::new();
         }
     }
 }

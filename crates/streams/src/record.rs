@@ -301,11 +301,9 @@ impl Outputs {
                 chosen,
                 placement,
             } = to;
-            let (chosen, headers, source) = (
-                chosen.map(Box::from),
-                headers.clone(),
-                Arc::clone(origin.topic),
-            );
+            let chosen = chosen.map(Box::from);
+            let headers = headers.clone();
+            let source = Arc::clone(origin.topic);
             self.envelopes.push(Envelope {
                 destination,
                 chosen,
@@ -323,10 +321,8 @@ impl Outputs {
     }
 
     pub(crate) fn append(&mut self, output: &Output<'_>) {
-        let (to, list) = (
-            (output.destination, output.placement),
-            headers(output.headers.to_vec()),
-        );
+        let to = (output.destination, output.placement);
+        let list = headers(output.headers.to_vec());
         self.push(
             to,
             output.key,
@@ -375,10 +371,8 @@ impl Outputs {
     #[inline(always)]
     pub(crate) fn get(&self, index: usize) -> Output<'_> {
         let record = &self.records[index];
-        let (envelope, (key, value)) = (
-            &self.envelopes[record.envelope],
-            record.extent.of(&self.bytes),
-        );
+        let envelope = &self.envelopes[record.envelope];
+        let (key, value) = record.extent.of(&self.bytes);
         Output {
             destination: envelope.destination,
             chosen: envelope.chosen.as_deref(),

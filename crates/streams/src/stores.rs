@@ -154,10 +154,8 @@ pub(crate) fn write_timed(
 
 /// Deletes expired rows. No tombstones are written: changelog retention removes them.
 pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
-    let (oldest, last) = (
-        cx.description.stores[store].oldest,
-        expiry_cutoff(cx, store),
-    );
+    let oldest = cx.description.stores[store].oldest;
+    let last = expiry_cutoff(cx, store);
     let first = cx.state.register(oldest);
     if first > last {
         return Ok(());
@@ -263,9 +261,11 @@ const TOTALS_KEY: [u8; 1] = [2];
 impl<'a> BufferedChange<'a> {
     pub(crate) fn parse(stored: &'a [u8]) -> Result<BufferedChange<'a>> {
         let mut fields = FieldReader(split_timestamp(stored)?.1);
-        let (timestamp, offset) = (fields.i64()?, fields.i64()?);
+        let timestamp = fields.i64()?;
+        let offset = fields.i64()?;
         let topic = String::from_utf8_lossy(fields.sized()?.ok_or_else(malformed)?).into();
-        let (partition, mut list) = (fields.i32()?, Vec::new());
+        let partition = fields.i32()?;
+        let mut list = Vec::new();
         for _ in 0..fields.i32()? {
             let key = fields.sized()?.ok_or_else(malformed)?.to_vec().into();
             list.push(RecordHeader {
@@ -367,7 +367,8 @@ pub(crate) fn update_buffer_totals(
     let moves = old.map(|row| row.time) != new.map(|row| row.time);
     for (row, sign) in [(old, -1), (new, 1)] {
         let Some(row) = row else { continue };
-        (rows, bytes) = (rows + sign, bytes + sign * row.size_bytes(key));
+        rows = rows + sign;
+        bytes = bytes + sign * row.size_bytes(key);
         if moves {
             cx.state.put(
                 store,
@@ -399,10 +400,8 @@ pub(crate) fn restore(
     value: Option<&[u8]>,
     timestamp: i64,
 ) -> Result<()> {
-    let (kind, stored) = (
-        cx.description.stores[store].kind,
-        value.map(|value| prepend_timestamp(timestamp, value)),
-    );
+    let kind = cx.description.stores[store].kind;
+    let stored = value.map(|value| prepend_timestamp(timestamp, value));
     match kind {
         StoreKind::KeyValue => drop(cx.state.put(store, key, stored, true)),
         StoreKind::Versioned => drop(put_version(cx, store, key, timestamp, stored)?),
@@ -415,7 +414,8 @@ pub(crate) fn restore(
         }
         StoreKind::Unmatched => {
             let mut fields = FieldReader(key);
-            let (timestamp, [left]) = (fields.i64()?, fields.array()?);
+            let timestamp = fields.i64()?;
+            let [left] = fields.array()?;
             cx.state.put(
                 store,
                 &unmatched_key(left == 1, timestamp, fields.0),
@@ -425,10 +425,8 @@ pub(crate) fn restore(
         }
         StoreKind::Suppression => {
             let old = cx.get(store, &buffered_key(key))?;
-            let (before, after) = (
-                old.as_deref().map(BufferedChange::parse).transpose()?,
-                stored.as_deref().map(BufferedChange::parse).transpose()?,
-            );
+            let before = old.as_deref().map(BufferedChange::parse).transpose()?;
+            let after = stored.as_deref().map(BufferedChange::parse).transpose()?;
             update_buffer_totals(cx, store, key, before.as_ref(), after.as_ref())?;
             cx.state
                 .put(store, &buffered_key(key), stored.clone(), old.is_some());

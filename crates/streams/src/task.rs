@@ -163,7 +163,8 @@ impl Task {
 
     /// Sets the runtime (default: the library's own thread) and the waker for `map_async`.
     pub(crate) fn set_async(&mut self, runtime: Option<Handle>, waker: Waker) {
-        (self.runtime, self.waker) = (runtime, waker);
+        self.runtime = runtime;
+        self.waker = waker;
     }
 
     /// Returns the index of the input for a topic that matches the pattern `source`. A new input
@@ -202,8 +203,8 @@ impl Task {
             && topic.partitioner.is_none()
             && subtopology.copartitioned.iter().any(meets_murmur2)
         {
-            (self.inputs[input].partitions, self.inputs[input].to_sample) =
-                (partitions, PARTITIONING_SAMPLE_KEYS);
+            self.inputs[input].partitions = partitions;
+            self.inputs[input].to_sample = PARTITIONING_SAMPLE_KEYS;
         }
     }
 
@@ -320,7 +321,8 @@ impl Task {
         let Some((time, numbers)) = offset_metadata::decode(metadata) else {
             return;
         };
-        (self.inputs[input].time, self.cx.knows_times) = (time, true);
+        self.inputs[input].time = time;
+        self.cx.knows_times = true;
         self.cx.stream_time = self.cx.stream_time.max(time);
         for (name, number) in numbers {
             if let Some(at) = self
@@ -364,7 +366,8 @@ impl Task {
         headers: Headers,
     ) {
         let input = &mut self.inputs[input];
-        (input.position, input.empty_since) = (Some(offset + 1), None);
+        input.position = Some(offset + 1);
+        input.empty_since = None;
         match headers {
             None => input.queue.push(offset, timestamp, (key, value), None),
             Some(list) => {
@@ -643,8 +646,10 @@ impl Task {
         if let [only] = &self.inputs[..] {
             return (!only.queue.is_empty()).then_some(0);
         }
-        let (max_wait, now_ms) = (self.cx.settings.max_task_idle_ms, self.cx.now_ms);
-        let (mut oldest, mut waits) = (None, false);
+        let max_wait = self.cx.settings.max_task_idle_ms;
+        let now_ms = self.cx.now_ms;
+        let mut oldest = None;
+        let mut waits = false;
         for (at, input) in self.inputs.iter_mut().enumerate() {
             if let Some((record, (key, value))) = input.queue.first() {
                 let time = *input.head_time.get_or_insert_with(|| {
@@ -655,7 +660,8 @@ impl Task {
                     let QueuedRecord {
                         offset, timestamp, ..
                     } = *record;
-                    let (topic, headers) = (Arc::clone(&input.topic), input.queue.first_headers());
+                    let topic = Arc::clone(&input.topic);
+                    let headers = input.queue.first_headers();
                     let context = RecordContext {
                         topic,
                         partition: self.cx.partition,
@@ -674,7 +680,8 @@ impl Task {
                 oldest =
                     Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
             } else if max_wait >= 0 && input.lag.is_none_or(|lag| lag > 0) {
-                (input.empty_since, waits) = (None, true);
+                input.empty_since = None;
+                waits = true;
             }
         }
         let (_, chosen) = oldest.filter(|_| !waits)?;
@@ -711,12 +718,10 @@ impl Task {
         if !Arc::ptr_eq(&record.topic, &input.topic) {
             record.topic = Arc::clone(&input.topic);
         }
-        (
-            record.partition,
-            record.offset,
-            record.timestamp,
-            record.headers,
-        ) = (self.cx.partition, offset, timestamp, headers);
+        record.partition = self.cx.partition;
+        record.offset = offset;
+        record.timestamp = timestamp;
+        record.headers = headers;
         if input.to_sample > 0
             && let (Some(key), _) = extent.of(input.queue.front())
         {
@@ -766,10 +771,8 @@ impl Task {
         timestamp: i64,
         work: impl FnOnce(&mut Cx) -> Flow,
     ) -> Result<(), StreamsError> {
-        (self.cx.record, self.cx.source) = (
-            RecordContext::for_timer(self.cx.partition, timestamp),
-            SourceBytes::default(),
-        );
+        self.cx.record = RecordContext::for_timer(self.cx.partition, timestamp);
+        self.cx.source = SourceBytes::default();
         self.step(work)
     }
 
@@ -820,7 +823,8 @@ impl Task {
     /// Runs one deferred step, or forwards one async result. Returns false if there is none.
     fn continue_work(&mut self) -> Result<bool, StreamsError> {
         if let Some(deferred) = self.cx.deferred.pop_front() {
-            (self.cx.record, self.cx.source) = (deferred.record, SourceBytes::default());
+            self.cx.record = deferred.record;
+            self.cx.source = SourceBytes::default();
             return self.step(deferred.work).map(|()| true);
         }
         for calls in &mut self.calls {
@@ -833,7 +837,8 @@ impl Task {
             else {
                 continue;
             };
-            (self.cx.record, self.cx.source) = (first.record.clone(), first.source.clone());
+            self.cx.record = first.record.clone();
+            self.cx.source = first.source.clone();
             calls.running.pop_front();
             let work: DeferredWork = match result.map_err(|error| error.try_into_panic()) {
                 Ok(work) => work,
@@ -912,7 +917,8 @@ impl Task {
             for &store in &plan.description.subtopologies[self.subtopology].stores {
                 let kind = plan.description.stores[store].kind;
                 for (key, held) in self.cx.state.release(store) {
-                    let (old, new) = (held.old.as_deref(), held.new.as_deref());
+                    let old = held.old.as_deref();
+                    let new = held.new.as_deref();
                     if old.is_none() && new.is_none() && kind != StoreKind::Suppression {
                         continue;
                     }

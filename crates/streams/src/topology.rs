@@ -155,7 +155,8 @@ impl Builder {
 
     /// Puts two operators into one sub-topology.
     pub(crate) fn link(&mut self, a: usize, b: usize) {
-        let (a, b) = (self.leader(a), self.leader(b));
+        let a = self.leader(a);
+        let b = self.leader(b);
         self.nodes[a.max(b)].leader = a.min(b);
     }
 
@@ -174,7 +175,8 @@ impl Builder {
 
     /// The operator and all upstream ones, across repartitions if `across`.
     pub(crate) fn ancestors(&self, node: usize, across: bool) -> HashSet<usize> {
-        let (mut found, mut open) = (HashSet::new(), vec![node]);
+        let mut found = HashSet::new();
+        let mut open = vec![node];
         while let Some(node) = open.pop() {
             if found.insert(node) {
                 open.extend(
@@ -395,7 +397,8 @@ impl Builder {
             .iter()
             .enumerate()
             .for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
-        let (mut stores, mut hooks) = (Vec::new(), Vec::new());
+        let mut stores = Vec::new();
+        let mut hooks = Vec::new();
         for (at, mut store) in self.stores.into_iter().enumerate() {
             subtopologies[ids[store.node]]
                 .stores

@@ -120,7 +120,8 @@ fn filters_find_and_delete_acls() {
 #[test]
 fn invalid_acls_and_too_many_at_once_are_refused() {
     let node = Node::start(AUTHORIZER);
-    let (admin, valid) = (&mut node.connect("admin"), || acl((Read, topic("t"))));
+    let admin = &mut node.connect("admin");
+    let valid = || acl((Read, topic("t")));
     let acls = [
         acl((Read, topic(""))),
         acl((Any, topic("t"))),

@@ -216,7 +216,8 @@ fn config_cases() -> Vec<Case> {
         (32, "g", G),
     ];
     let cases = resources.map(|(code, name, resource)| {
-        let (describe, alter) = ([(DescribeConfigs, resource)], [(AlterConfigs, resource)]);
+        let describe = [(DescribeConfigs, resource)];
+        let alter = [(AlterConfigs, resource)];
         [
             case(&describe, request!(DescribeConfigsRequest { resources[{ resource_type = code, resource_name: name }] })),
             case(&alter, request!(AlterConfigsRequest { resources[{ resource_type = code, resource_name: name }] })),

@@ -87,7 +87,8 @@ fn a_broker_can_have_its_rights_from_acls() {
 
 #[test]
 fn only_super_users_are_served_until_the_quorum_has_a_leader() {
-    let (first, second) = (free_address(), free_address());
+    let first = free_address();
+    let second = free_address();
     let common = format!(
         "allow.everyone.if.no.acl.found=true\ncontroller.quorum.voters=1@{first},2@{second}\n"
     );

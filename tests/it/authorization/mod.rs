@@ -121,12 +121,10 @@ impl Node {
         }
         admin.await_producer_ids();
         let summary = request!(ReadShareGroupStateSummaryRequest { group_id: "g", topics[{ topic_id = id, partitions[{}] }] });
-        let (group, transaction) = (
-            request!(DescribeGroupsRequest { groups: "g" }),
-            request!(DescribeTransactionsRequest {
-                transactional_ids: "x"
-            }),
-        );
+        let group = request!(DescribeGroupsRequest { groups: "g" });
+        let transaction = request!(DescribeTransactionsRequest {
+            transactional_ids: "x"
+        });
         wait_until("the group and share coordinators have loaded", || {
             admin.errors(&summary, 1).is_empty() && admin.errors(&group, 5).is_empty()
         });

@@ -79,7 +79,9 @@ fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
 #[test]
 fn metadata_tells_nothing_about_hidden_topics() {
     let (node, mut alice) = start_with_alice_acls(&[(Read, topic("t"))]);
-    let (t, u, read_and_describe) = (node.topic_id("t"), node.topic_id("u"), 1 << 3 | 1 << 8);
+    let t = node.topic_id("t");
+    let u = node.topic_id("u");
+    let read_and_describe = 1 << 3 | 1 << 8;
     let mut ask = |request: MetadataRequest| -> Vec<_> {
         let topics = alice
             .call(
@@ -194,7 +196,8 @@ fn each_new_topic_is_authorized_separately() {
 fn no_form_of_deletion_reaches_a_denied_topic() {
     let (node, mut alice) =
         start_with_alice_acls(&[(Describe, topic("t")), (Describe, topic("gone"))]);
-    let (t, u) = (node.topic_id("t"), node.topic_id("u"));
+    let t = node.topic_id("t");
+    let u = node.topic_id("u");
     let each = request!(DeleteTopicsRequest { topics[{ topic_id = t }, { topic_id = u }, { name: "gone" }, { name: "v" }, { name: "u" }] });
     let results = alice.call(&each, 6).responses;
     let expected = [
@@ -281,9 +284,9 @@ fn a_name_that_a_request_repeats_is_logged_once() {
 #[test]
 fn a_long_name_is_not_copied_for_each_of_its_partitions() {
     let broker = Broker::start();
-    let (mut client, name, many) = (broker.connect(), "x".repeat(32_000), || {
-        (0..10_000).collect::<Vec<i32>>()
-    });
+    let mut client = broker.connect();
+    let name = "x".repeat(32_000);
+    let many = || (0..10_000).collect::<Vec<i32>>();
     client.call(
         &request!(FetchRequest { forgotten_topics_data[{ topic: &name, partitions = many() }] }),
         12,

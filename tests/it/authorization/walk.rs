@@ -46,10 +46,8 @@ fn assert_served_as_without_authorizer(node: &Node, prepare: impl Fn(&Case)) {
     {
         prepare(case);
         let version = *case.versions.end();
-        let (found, expected) = (
-            response_errors(node, case, version),
-            response_errors(&open, &same, version),
-        );
+        let found = response_errors(node, case, version);
+        let expected = response_errors(&open, &same, version);
         let is_denied = found.iter().any(|error| {
             [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TXN_ID_DENIED].contains(error)
         });

@@ -536,7 +536,8 @@ fn log_append_time_uses_the_broker_clock() {
 #[test]
 fn a_long_poll_ends_when_data_arrives() {
     let broker = Broker::start();
-    let (mut reader, mut writer) = (broker.connect(), broker.connect());
+    let mut reader = broker.connect();
+    let mut writer = broker.connect();
     writer.create_topic("t", 2);
     let mut request = fetch_request("t", 0, 0);
     // Far longer than the test's timeout, so only new data can complete the fetch.

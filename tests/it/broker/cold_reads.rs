@@ -13,9 +13,8 @@ use test_support::records::{batch, values};
 fn a_fetch_without_a_wait_returns_the_evicted_records_of_all_partitions() {
     let (_keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);
-    let (mut connection, value) = (broker.connect(), |partition: i32, offset: i64| {
-        format!("{partition} {offset:02} ").repeat(8000)
-    });
+    let mut connection = broker.connect();
+    let value = |partition: i32, offset: i64| format!("{partition} {offset:02} ").repeat(8000);
     connection.create_topic_with("t", 3, &[("segment.bytes", "1048576")]);
     for (offset, partition) in
         (0..50).flat_map(|offset| [0, 1, 2].map(|partition| (offset, partition)))

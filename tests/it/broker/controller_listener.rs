@@ -83,7 +83,8 @@ fn a_second_node_starts_with_the_same_properties_file() {
 
 #[test]
 fn a_controller_warns_when_another_process_registers_with_its_id() {
-    let (dir, address) = (tempfile::tempdir().expect("a directory"), free_address());
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = free_address();
     let log = dir.path().join("log");
     let listeners = format!("--override=listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}");
     let _broker = Broker::start_command(
@@ -127,7 +128,8 @@ fn each_listener_lists_and_serves_its_own_apis() {
             .iter()
             .any(|api| api.api_key == key.code())
     };
-    let (mut controller, mut clients) = (Connection::open(address), broker.connect());
+    let mut controller = Connection::open(address);
+    let mut clients = broker.connect();
     for (key, is_controllers) in [
         (ApiKey::DescribeQuorum, true),
         (ApiKey::UpdateFeatures, true),

@@ -34,7 +34,8 @@ fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
             .split_once("=\"")
             .unwrap_or_else(|| panic!("no label: {text}"));
         assert!(is_name(name), "'{name}' does not name a label");
-        let (mut value, mut characters) = (String::new(), rest.char_indices());
+        let mut value = String::new();
+        let mut characters = rest.char_indices();
         let end = loop {
             match characters.next().expect("a label's value ends") {
                 (at, '"') => break at,

@@ -28,7 +28,8 @@ fn requests_that_share_syncs_keep_their_order() {
     let mut connection = broker.connect();
     connection.create_topic_with("synced", 1, &[("flush.messages", "1")]);
     connection.create_topic("plain", 1);
-    let (mut expected, mut appended) = (Vec::new(), Vec::new());
+    let mut expected = Vec::new();
+    let mut appended = Vec::new();
     for number in 0..60 {
         let (topic, acks) = [
             ("synced", -1),
@@ -69,7 +70,8 @@ fn requests_that_share_syncs_keep_their_order() {
 #[test]
 fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (first, second) = (dir.path().join("first"), dir.path().join("second"));
+    let first = dir.path().join("first");
+    let second = dir.path().join("second");
     let log_dirs = format!("log.dirs={},{}", first.display(), second.display());
     let metadata_dir = format!("metadata.log.dir={}", dir.path().join("metadata").display());
     let start = || Broker::start_with(&["--override", &log_dirs, "--override", &metadata_dir]);
@@ -91,14 +93,13 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
         .into_iter()
         .find(|dir| dir.exists())
         .expect("the partition");
-    let (pipe, log) = (
-        partition_dir.join("partition.metadata"),
-        partition_dir.join("00000000000000000000.log"),
-    );
+    let pipe = partition_dir.join("partition.metadata");
+    let log = partition_dir.join("00000000000000000000.log");
     std::fs::remove_file(&pipe).expect("removed");
     hung_disks::make_pipe(&pipe);
     let size = || std::fs::metadata(&log).expect("the segment").len();
-    let (records, acks) = (batch(&["held"]), [1, -1, 1, -1, 1]);
+    let records = batch(&["held"]);
+    let acks = [1, -1, 1, -1, 1];
     let all_appended = size() + (acks.len() * records.len()) as u64;
     acks.into_iter()
         .for_each(|acks| connection.send(&produce_request("t", 0, records.clone(), acks), 9));

@@ -151,7 +151,8 @@ fn fragmented_requests_are_reassembled() {
         &[4099, 2],
         &[usize::MAX],
     ] {
-        let (mut connection, mut rest) = (broker.connect(), &requests[..]);
+        let mut connection = broker.connect();
+        let mut rest = &requests[..];
         for &size in sizes.iter().cycle() {
             let (piece, after) = rest.split_at(size.min(rest.len()));
             connection.write(piece);

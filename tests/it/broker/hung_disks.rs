@@ -73,10 +73,8 @@ struct Node {
 
 impl Node {
     fn start(disks: &[&str], limit_ms: u32, settings: &[&str]) -> Node {
-        let (root, endpoint) = (
-            tempfile::tempdir().expect("a directory"),
-            free_address().to_string(),
-        );
+        let root = tempfile::tempdir().expect("a directory");
+        let endpoint = free_address().to_string();
         let path = |name: &&str| root.path().join(name).display().to_string();
         let own = [
             format!(
@@ -116,10 +114,8 @@ impl Node {
 
     /// Sends a record whose append hangs on disk `a`.
     fn hang(&self, topic: &str, partition: i32) -> (Connection, PathBuf) {
-        let (mut connection, pipe) = (
-            self.broker.connect(),
-            epoch_file(&self.path(&format!("a/{topic}-{partition}"))),
-        );
+        let mut connection = self.broker.connect();
+        let pipe = epoch_file(&self.path(&format!("a/{topic}-{partition}")));
         make_pipe(&pipe);
         connection.send(&patient_request(topic, partition, 1), 9);
         (connection, pipe)
@@ -177,10 +173,8 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     let mut client = node.broker.connect();
     client.create_topic("t", 8);
     client.create_topic("old", 2);
-    let (hung, sound) = (
-        node.partitions_on("a", "t"),
-        node.partitions_on("b", "t")[0],
-    );
+    let hung = node.partitions_on("a", "t");
+    let sound = node.partitions_on("b", "t")[0];
     let mut held_up: Vec<_> = hung
         .iter()
         .map(|&partition| node.hang("t", partition))
@@ -208,21 +202,17 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
         .find(|topic| topic.partitions.len() == 8)
         .expect("topic t")
         .topic_id;
-    (
-        repair.replica_state.replica_id,
-        repair.replica_state.replica_epoch,
-    ) = (-2, 0);
+    repair.replica_state.replica_id = -2;
+    repair.replica_state.replica_epoch = 0;
     assert_eq!(
         client.call(&repair, 15).responses[0].partitions[0].error_code,
         ErrorCode::ReplicaNotAvailable.code()
     );
-    let (mut impatient, request) = (
-        node.broker.connect(),
-        ProduceRequest {
-            timeout_ms: 1,
-            ..produce_request("t", hung[0], batch(&["late"]), 1)
-        },
-    );
+    let mut impatient = node.broker.connect();
+    let request = ProduceRequest {
+        timeout_ms: 1,
+        ..produce_request("t", hung[0], batch(&["late"]), 1)
+    };
     impatient.send(&request, 9);
     assert_eq!(
         read_error_code(&mut impatient),
@@ -336,10 +326,8 @@ fn a_disk_fails_after_the_limit_and_a_late_write_is_not_acknowledged() {
     let node = Node::start(&["a", "b"], 5000, &[]);
     let mut client = node.broker.connect();
     client.create_topic("t", 4);
-    let (hung, sound) = (
-        node.partitions_on("a", "t"),
-        node.partitions_on("b", "t")[0],
-    );
+    let hung = node.partitions_on("a", "t");
+    let sound = node.partitions_on("b", "t")[0];
     let (mut late, pipe) = node.hang("t", hung[0]);
     node.await_gauge("offline");
     let offline = "kafka_server_replicamanager_offlinereplicacount";

@@ -170,10 +170,8 @@ fn the_metadata_log_may_have_a_directory_of_its_own() {
     let (_keep, dir) = data_dir();
     std::fs::create_dir_all(&dir).expect("a directory");
     let path = |name: &str| dir.join(name).display().to_string();
-    let (logs, metadata) = (
-        format!("log.dirs={},{}", path("a"), path("b")),
-        format!("metadata.log.dir={}", path("m")),
-    );
+    let logs = format!("log.dirs={},{}", path("a"), path("b"));
+    let metadata = format!("metadata.log.dir={}", path("m"));
     let options = ["--override", &logs, "--override", &metadata];
     let broker = Broker::start_with(&options);
     let mut connection = broker.connect();

@@ -293,7 +293,8 @@ fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
 #[tokio::test]
 async fn group_metrics_account_for_markers_deletions_and_open_transactions() {
     let (broker, address) = start();
-    let (mut client, servers) = (broker.connect(), broker.address.to_string());
+    let mut client = broker.connect();
+    let servers = broker.address.to_string();
     client.create_topic("t", 1);
     assert_eq!(
         client

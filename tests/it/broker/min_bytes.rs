@@ -19,7 +19,8 @@ fn long_poll(offset: i64, min_bytes: i32) -> FetchRequest {
 #[test]
 fn only_a_fetch_from_the_last_segment_waits() {
     let broker = Broker::start();
-    let (mut reader, mut writer) = (broker.connect(), broker.connect());
+    let mut reader = broker.connect();
+    let mut writer = broker.connect();
     writer.create_topic_with(
         "t",
         1,

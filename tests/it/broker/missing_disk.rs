@@ -216,7 +216,8 @@ fn a_node_starts_without_a_usable_home_for_its_marker() {
 
 #[test]
 fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
-    let (machine, options) = (Machine::new(), [CLI_OPTION_ARGS, &["--secure"]].concat());
+    let machine = Machine::new();
+    let options = [CLI_OPTION_ARGS, &["--secure"]].concat();
     let (is_ready, said) = machine.try_start(&options);
     assert!(is_ready && !said.contains("new authority"), "{said}");
     machine.rename("disk", "unmounted");
@@ -233,10 +234,8 @@ fn no_ca_is_created_for_a_missing_disk_and_a_new_ca_is_announced() {
 
 #[test]
 fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
-    let (machine, options) = (
-        Machine::new(),
-        [CLI_OPTION_ARGS, &["--nodes", "3"]].concat(),
-    );
+    let machine = Machine::new();
+    let options = [CLI_OPTION_ARGS, &["--nodes", "3"]].concat();
     assert!(machine.try_start(&options).0);
     machine.rename("disk", "unmounted");
     machine.refuses(&options, "its data was moved or hidden");

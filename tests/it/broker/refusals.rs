@@ -333,14 +333,10 @@ fn a_migration_from_zookeeper_that_has_not_ended_is_refused() {
 #[test]
 fn directories_that_do_not_belong_together_are_refused() {
     let node = Node::new(&["a", "b"]);
-    let (a, b) = (
-        node.path("a/meta.properties"),
-        node.path("b/meta.properties"),
-    );
-    let (of_a, of_b) = (
-        std::fs::read_to_string(&a).expect("read"),
-        std::fs::read_to_string(&b).expect("read"),
-    );
+    let a = node.path("a/meta.properties");
+    let b = node.path("b/meta.properties");
+    let of_a = std::fs::read_to_string(&a).expect("read");
+    let of_b = std::fs::read_to_string(&b).expect("read");
     let line = |text: &str, key: &str| {
         text.lines()
             .find(|line| line.starts_with(key))

@@ -51,7 +51,8 @@ struct Cluster {
 
 impl Cluster {
     fn start(properties: &[&str]) -> Cluster {
-        let (url, metrics) = (format!("http://{}", free_address()), free_address());
+        let url = format!("http://{}", free_address());
+        let metrics = free_address();
         let own = [
             format!("confluent.schema.registry.url={url}"),
             format!("metrics.listener={metrics}"),
@@ -151,10 +152,8 @@ fn build(mut builder: BatchBuilder, values: &[Vec<u8>]) -> Bytes {
 fn a_batch_with_a_wrong_id_is_refused_whole_and_names_its_records() {
     let mut cluster = Cluster::start(&["log.trust.compressed.batches=true"]);
     cluster.client.create_topic_with("orders", 1, &[VALUES]);
-    let (own, foreign) = (
-        cluster.registry.register("orders-value", "AVRO", ORDER),
-        cluster.registry.register("other", "AVRO", "\"int\""),
-    );
+    let own = cluster.registry.register("orders-value", "AVRO", ORDER);
+    let foreign = cluster.registry.register("other", "AVRO", "\"int\"");
     for codec in CODECS {
         let mut builder = BatchBuilder::new(codec);
         for value in [
@@ -267,10 +266,8 @@ fn keys_and_guids_in_headers_are_checked() {
 
 #[tokio::test]
 async fn a_rejected_topic_copy_prints_a_hint() {
-    let (mut cluster, state) = (
-        Cluster::start(&[]),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let mut cluster = Cluster::start(&[]);
+    let state = tempfile::tempdir().expect("a directory");
     cluster.client.create_topic("plain", 1);
     cluster.client.create_topic_with("checked", 1, &[VALUES]);
     assert_eq!(cluster.refused("plain", &[b"text".to_vec()]), NONE);
@@ -468,7 +465,8 @@ fn while_the_registry_is_away_known_ids_pass_and_the_others_keep_their_order() {
             values,
         )
     };
-    let (first, second) = (numbered(0, &new), numbered(1, &known));
+    let first = numbered(0, &new);
+    let second = numbered(1, &known);
 
     cluster.registry.signal(Signal::STOP);
     let mut waiting = cluster.broker.connect();

@@ -193,8 +193,9 @@ fn check_and_startup_agree_on_stored_configs() {
         ),
     ] {
         let node = Node::new(&["a"]);
-        let (resource_name, name, value) =
-            (resource.to_owned(), name.to_owned(), Some(value.to_owned()));
+        let resource_name = resource.to_owned();
+        let name = name.to_owned();
+        let value = Some(value.to_owned());
         node.append(ConfigRecord {
             resource_type,
             resource_name,

@@ -17,10 +17,8 @@ async fn admin(broker: &TemporaryBroker) -> Admin {
 
 #[tokio::test]
 async fn each_broker_has_its_own_directory_until_it_is_dropped() {
-    let (first, second) = (
-        TemporaryBroker::start().expect("started"),
-        TemporaryBroker::start().expect("started"),
-    );
+    let first = TemporaryBroker::start().expect("started");
+    let second = TemporaryBroker::start().expect("started");
     let client = admin(&first).await;
     let topic = NewTopic {
         name: "orders".to_owned(),

@@ -95,8 +95,9 @@ impl<'a> Producer<'a> {
         };
         let response = self.connection.call(&request, 5);
         ErrorCode::from_code(response.error_code).into_result()?;
-        (self.producer_id, self.epoch, self.sequence) =
-            (response.producer_id, response.producer_epoch, 0);
+        self.producer_id = response.producer_id;
+        self.epoch = response.producer_epoch;
+        self.sequence = 0;
         Ok(())
     }
 
@@ -176,8 +177,9 @@ impl<'a> Producer<'a> {
         let response = self.end(commit);
         assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::None);
         if self.bumps_epoch {
-            (self.producer_id, self.epoch, self.sequence) =
-                (response.producer_id, response.producer_epoch, 0);
+            self.producer_id = response.producer_id;
+            self.epoch = response.producer_epoch;
+            self.sequence = 0;
         }
     }
 
@@ -319,7 +321,8 @@ fn committed_offset(
 #[test]
 fn a_transaction_is_seen_whole_or_not_at_all() {
     let broker = Broker::start();
-    let (mut connection, mut reader) = (broker.connect(), broker.connect());
+    let mut connection = broker.connect();
+    let mut reader = broker.connect();
     connection.create_topic("t", 1);
     for bumps_epoch in [false, true] {
         let mut producer = Producer::new(
@@ -366,7 +369,8 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
 #[test]
 fn a_zombie_is_fenced_everywhere() {
     let broker = Broker::start();
-    let (mut first, mut second) = (broker.connect(), broker.connect());
+    let mut first = broker.connect();
+    let mut second = broker.connect();
     first.create_topic("t", 1);
     first.await_coordinator(0, "g");
     let mut zombie = Producer::new(&mut first, "id", true);
@@ -468,7 +472,8 @@ fn records_outside_of_any_transaction_are_kept_out() {
 #[test]
 fn offsets_are_committed_with_their_transaction() {
     let broker = Broker::start();
-    let (mut connection, mut reader) = (broker.connect(), broker.connect());
+    let mut connection = broker.connect();
+    let mut reader = broker.connect();
     connection.create_topic("t", 1);
     reader.await_coordinator(0, "g");
     for bumps_epoch in [false, true] {
@@ -574,7 +579,8 @@ fn prepared_transactions_complete_after_a_crash() {
     broker.kill();
 
     let broker = Broker::start_in(&dir);
-    let (mut connection, mut other) = (broker.connect(), broker.connect());
+    let mut connection = broker.connect();
+    let mut other = broker.connect();
     let even: Vec<String> = (0..20).step_by(2).map(|n: i32| n.to_string()).collect();
     while read(&mut connection, "t", READ_COMMITTED).0 != even {}
     assert_eq!(read(&mut connection, "open", READ_COMMITTED), (vec![], 0));
@@ -664,11 +670,9 @@ fn an_operator_ends_a_hanging_transaction() {
         }],
         ..Default::default()
     };
-    let (good, unknown, zombie) = (
-        marker(TopicPartition::new("t", 0), 5),
-        marker(TopicPartition::new("t", 9), 5),
-        marker(TopicPartition::new("t", 0), 4),
-    );
+    let good = marker(TopicPartition::new("t", 0), 5);
+    let unknown = marker(TopicPartition::new("t", 9), 5);
+    let zombie = marker(TopicPartition::new("t", 0), 4);
     let error = |connection: &mut Connection, request: WriteTxnMarkersRequest| {
         ErrorCode::from_code(
             connection.call(&request, 2).markers[0].topics[0].partitions[0].error_code,

@@ -59,7 +59,8 @@ fn list_groups_response(group_id: &str) -> ListGroupsResponse {
 
 #[tokio::test]
 async fn a_dead_broker_does_not_hide_the_groups_of_the_others() {
-    let (bound, dead) = (FakeBrokerBuilder::new().await, closed_port().await);
+    let bound = FakeBrokerBuilder::new().await;
+    let dead = closed_port().await;
     let port = bound.port();
     let broker = bound
         // The dead broker is listed first.
@@ -128,7 +129,8 @@ async fn brokers_without_group_types_list_consumer_groups() {
 
 #[tokio::test]
 async fn an_admin_call_refreshes_metadata_until_it_finds_a_live_controller() {
-    let (bound, dead) = (FakeBrokerBuilder::new().await, closed_port().await);
+    let bound = FakeBrokerBuilder::new().await;
+    let dead = closed_port().await;
     let port = bound.port();
     let mut asked = 0;
     let broker = bound

@@ -33,10 +33,8 @@ async fn connect(servers: &str) -> Result<Cluster, ClientError> {
 
 #[tokio::test]
 async fn every_address_is_reported_with_its_reason() {
-    let (closed, http) = (
-        closed_port().await,
-        non_kafka_server(b"HTTP/1.0 400 No\r\n", false).await,
-    );
+    let closed = closed_port().await;
+    let http = non_kafka_server(b"HTTP/1.0 400 No\r\n", false).await;
     let error = connect(&format!(
         "127.0.0.1:{closed},{http},no-such-host.invalid:9092"
     ))
@@ -206,7 +204,8 @@ async fn a_coordinator_is_found_once_until_it_moves() {
 
 /// Starts a broker whose first metadata lists only broker 2 at `port`, and later only itself.
 fn start_redirecting_broker(broker: FakeBrokerBuilder, port: i32) -> FakeBroker {
-    let (own_port, mut asked) = (broker.port(), 0);
+    let own_port = broker.port();
+    let mut asked = 0;
     let broker = broker.on::<MetadataRequest>(move |request, _| {
         asked += 1;
         let broker = if asked == 1 { (2, port) } else { (1, own_port) };
@@ -217,10 +216,8 @@ fn start_redirecting_broker(broker: FakeBrokerBuilder, port: i32) -> FakeBroker 
 
 #[tokio::test]
 async fn a_broker_can_require_a_rebootstrap() {
-    let (first, second) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let first = FakeBrokerBuilder::new().await;
+    let second = FakeBrokerBuilder::new().await;
     let first = start_redirecting_broker(first, second.port());
     let second = second
         .on::<MetadataRequest>(|_, _| {
@@ -276,7 +273,8 @@ async fn controllers_describe_each_other() {
                 port,
                 ..Default::default()
             };
-            let (controller_id, endpoint_type) = (3000, request.endpoint_type);
+            let controller_id = 3000;
+            let endpoint_type = request.endpoint_type;
             Action::Answer(DescribeClusterResponse {
                 brokers: vec![node],
                 controller_id,
@@ -333,7 +331,8 @@ async fn a_lost_broker_is_reported_until_it_returns() {
 
 #[tokio::test]
 async fn a_lost_broker_is_found_when_it_returns_to_the_metadata() {
-    let (bound, proxy) = (FakeBrokerBuilder::new().await, Proxy::start().await);
+    let bound = FakeBrokerBuilder::new().await;
+    let proxy = Proxy::start().await;
     let brokers = [(1, bound.port()), (2, i32::from(proxy.address.port()))];
     let listed = Arc::new(Mutex::new(2));
     let count = Arc::clone(&listed);
@@ -399,10 +398,8 @@ async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
 #[tokio::test]
 async fn a_metadata_timeout_triggers_a_rebootstrap_unless_disabled() {
     for (strategy, starts_over) in [("rebootstrap", true), ("none", false)] {
-        let (first, second) = (
-            FakeBrokerBuilder::new().await,
-            FakeBrokerBuilder::new().await,
-        );
+        let first = FakeBrokerBuilder::new().await;
+        let second = FakeBrokerBuilder::new().await;
         let first = start_redirecting_broker(first, second.port());
         // The second broker accepts connections but never responds.
         let _second = second.on::<MetadataRequest>(|_, _| Action::Silence).start();

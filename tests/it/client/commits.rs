@@ -196,7 +196,8 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
 
 #[tokio::test]
 async fn a_commit_for_a_topic_that_was_created_again_fails() {
-    let (old, new) = (Uuid::from_u128(7), Uuid::from_u128(8));
+    let old = Uuid::from_u128(7);
+    let new = Uuid::from_u128(8);
     let replaced = Arc::new(AtomicBool::new(false));
     let is_replaced = Arc::clone(&replaced);
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;

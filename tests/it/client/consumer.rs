@@ -279,10 +279,8 @@ async fn a_seek_clears_a_pending_no_offset_error() {
 
 #[tokio::test]
 async fn a_fetch_goes_to_the_new_leader() {
-    let (first, second) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let first = FakeBrokerBuilder::new().await;
+    let second = FakeBrokerBuilder::new().await;
     let brokers = [(1, first.port()), (2, second.port())];
     let mut asked = 0;
     let first = first.on::<MetadataRequest>(move |request, _| {
@@ -310,7 +308,8 @@ async fn a_fetch_goes_to_the_new_leader() {
             _ => Action::Silence,
         }
     });
-    let (first, _second) = (first.start(), second.start());
+    let first = first.start();
+    let _second = second.start();
     let consumer = consumer(&first, &[]).await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), 0).expect("assigned");
@@ -559,7 +558,8 @@ async fn rebalancing_member(
     assignor: &str,
 ) -> (FakeBroker, Consumer, Events) {
     let is_due = Arc::new(AtomicBool::new(false));
-    let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing_heartbeats(1));
+    let has_heard = Arc::clone(&is_due);
+    let mut told = rebalancing_heartbeats(1);
     let heartbeat = move |request: &HeartbeatRequest| {
         if has_heard.load(Ordering::SeqCst) {
             told(request)

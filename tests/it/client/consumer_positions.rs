@@ -92,10 +92,8 @@ async fn a_seek_finds_the_offset_of_a_time_and_of_the_last_records() {
 
 #[tokio::test]
 async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fails() {
-    let (leader, follower) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let leader = FakeBrokerBuilder::new().await;
+    let follower = FakeBrokerBuilder::new().await;
     let brokers = [(1, leader.port()), (2, follower.port())];
     let about_t = move |request: MetadataRequest, _| {
         metadata_for(&request, metadata(&brokers, &[("t", &[1])], 0))
@@ -133,7 +131,8 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
                 },
             })
         });
-    let (leader, follower) = (leader.start(), follower.start());
+    let leader = leader.start();
+    let follower = follower.start();
     let consumer = consumer(
         &leader,
         &[("client.rack", "b"), ("auto.offset.reset", "none")],
@@ -158,7 +157,8 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
 
 #[tokio::test]
 async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says() {
-    let (old, new) = (Uuid::from_u128(7), Uuid::from_u128(8));
+    let old = Uuid::from_u128(7);
+    let new = Uuid::from_u128(8);
     let replaced = Arc::new(AtomicBool::new(false));
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
@@ -172,10 +172,8 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
         };
         metadata_for(&request, all)
     });
-    let (first, second) = (
-        [(0, 3, batch(0, &["a", "b", "c"]))],
-        [(0, 2, batch(0, &["d", "e"]))],
-    );
+    let first = [(0, 3, batch(0, &["a", "b", "c"]))];
+    let second = [(0, 2, batch(0, &["d", "e"]))];
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let Some(topic) = request.topics.first() else {
             return Action::Silence;

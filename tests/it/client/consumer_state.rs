@@ -331,7 +331,8 @@ async fn dropping_a_stream_loses_no_records() {
 #[tokio::test]
 async fn a_config_of_another_kind_is_an_error() {
     let config = |kind| ClientConfig::with_servers(kind, "127.0.0.1:1").expect("valid");
-    let (of_producer, of_consumer) = (config(ClientKind::Producer), config(ClientKind::Consumer));
+    let of_producer = config(ClientKind::Producer);
+    let of_consumer = config(ClientKind::Consumer);
     let messages = [
         Consumer::new(&of_producer)
             .await

@@ -111,7 +111,8 @@ impl RunningWorker {
             10 * LONG_TIMEOUT,
         );
         let mut group = Group::new(connect(broker).await, settings);
-        let ((told, events), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let (told, events) = mpsc::unbounded_channel();
+        let (stop, stopped) = oneshot::channel();
         tokio::spawn(async move {
             let mut worker = Worker {
                 name,

@@ -169,7 +169,8 @@ async fn controller_connections_check_the_cluster_id() {
                         port: port(address),
                         ..Default::default()
                     };
-                    let (cluster_id, endpoint_type) = ("ours".to_owned(), request.endpoint_type);
+                    let cluster_id = "ours".to_owned();
+                    let endpoint_type = request.endpoint_type;
                     Action::Answer(DescribeClusterResponse {
                         cluster_id,
                         brokers: vec![node],
@@ -212,10 +213,8 @@ async fn controller_connections_check_the_cluster_id() {
 
 #[tokio::test]
 async fn the_address_of_a_coordinator_is_checked() {
-    let (bound, other) = (
-        FakeBrokerBuilder::new().await,
-        SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await,
-    );
+    let bound = FakeBrokerBuilder::new().await;
+    let other = SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await;
     let port = port(other.address);
     let broker = SharedMetadata::new(Some("ours"), &[(1, bound.port())])
         .on(bound)
@@ -251,10 +250,8 @@ async fn the_address_of_a_coordinator_is_checked() {
 
 #[tokio::test]
 async fn a_broker_whose_address_is_stale_counts_as_down() {
-    let (other, healthy) = (
-        SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let other = SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await;
+    let healthy = FakeBrokerBuilder::new().await;
     let healthy_port = healthy.port();
     let (view, bootstrap, cluster) = connect_with_advertised(
         Some("ours"),
@@ -311,10 +308,8 @@ async fn the_client_finds_its_only_broker_at_a_new_address() {
 
 #[tokio::test]
 async fn a_client_that_has_worked_waits_until_the_address_is_right_again() {
-    let (proxy, other) = (
-        Proxy::start().await,
-        SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await,
-    );
+    let proxy = Proxy::start().await;
+    let other = SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await;
     let (_, bootstrap, cluster) =
         connect_with_advertised(Some("ours"), &[(1, port(proxy.address))], &[]).await;
     proxy.forward_to(bootstrap.address);
@@ -337,10 +332,8 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
     for strategy in ["rebootstrap", "none"] {
         let proxy = Proxy::start().await;
         let brokers = [(1, port(proxy.address))];
-        let (old, new) = (
-            SharedMetadata::new(Some("old"), &brokers).start().await,
-            SharedMetadata::new(Some("new"), &brokers).start().await,
-        );
+        let old = SharedMetadata::new(Some("old"), &brokers).start().await;
+        let new = SharedMetadata::new(Some("new"), &brokers).start().await;
         proxy.forward_to(old.address);
         let servers = format!("127.0.0.1:{},{}", closed_port().await, proxy.address);
         let cluster = connect(&servers, &[("metadata.recovery.strategy", strategy)]).await;
@@ -358,7 +351,8 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
 async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_address() {
     // The healthy node is either a broker that the client knows, or a second bootstrap server.
     for is_advertised in [true, false] {
-        let (proxy, healthy) = (Proxy::start().await, Proxy::start().await);
+        let proxy = Proxy::start().await;
+        let healthy = Proxy::start().await;
         let brokers = [(1, port(proxy.address)), (2, port(healthy.address))];
         let ours = SharedMetadata::new(Some("ours"), &brokers[..1 + usize::from(is_advertised)])
             .start()
@@ -385,7 +379,8 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
 
 #[tokio::test]
 async fn the_client_follows_a_recreated_cluster_at_any_bootstrap_server() {
-    let (proxy, other_proxy) = (Proxy::start().await, Proxy::start().await);
+    let proxy = Proxy::start().await;
+    let other_proxy = Proxy::start().await;
     let old = SharedMetadata::new(Some("old"), &[(1, port(proxy.address))])
         .start()
         .await;
@@ -460,7 +455,8 @@ async fn the_cluster_id_check_costs_one_request_per_connection() {
 async fn another_node_id_counts_as_a_proxy_unless_the_broker_has_moved_or_the_check_was_asked_for()
 {
     let node = Broker::start();
-    let (id, brokers) = (cluster_id_of(&node), [(77, port(node.address))]);
+    let id = cluster_id_of(&node);
+    let brokers = [(77, port(node.address))];
     let (_, _bootstrap, cluster) = connect_with_advertised(Some(&id), &brokers, &[]).await;
     for use_ in [Use::General, Use::Fetch] {
         cluster.connection(77, use_).await.expect("accepted");

@@ -142,7 +142,8 @@ struct Fixture {
 /// Starts a fake broker without topic ids in Produce (up to v12), as before Kafka 4.1.
 async fn broker(leaders: &'static [i32], mut refusal: RejectFn) -> Fixture {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let (appending, bound) = (Arc::clone(&log), FakeBrokerBuilder::new().await);
+    let appending = Arc::clone(&log);
+    let bound = FakeBrokerBuilder::new().await;
     let bound = with_metadata(bound, leaders).on::<ProduceRequest>(move |request, _| {
         Action::Answer(produce(&appending, &request, &mut refusal))
     });
@@ -218,7 +219,8 @@ fn numbers(count: usize) -> Vec<String> {
 #[tokio::test]
 async fn a_producer_that_was_denied_an_id_works_after_the_grant() {
     let code = Arc::new(Mutex::new(ErrorCode::ClusterAuthorizationFailed));
-    let (answered, log) = (Arc::clone(&code), Arc::new(Mutex::new(FakeLog::default())));
+    let answered = Arc::clone(&code);
+    let log = Arc::new(Mutex::new(FakeLog::default()));
     let mut none: RejectFn = Box::new(|_, _| None);
     let broker = with_metadata(FakeBrokerBuilder::new().await, &[1])
         .on::<InitProducerIdRequest>(move |_, _| {
@@ -382,10 +384,8 @@ async fn a_lost_response_causes_no_duplicates() {
 
 #[tokio::test]
 async fn a_new_leader_is_found() {
-    let (old, new) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let old = FakeBrokerBuilder::new().await;
+    let new = FakeBrokerBuilder::new().await;
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let moved = Arc::new(Mutex::new(false));
@@ -408,11 +408,9 @@ async fn a_new_leader_is_found() {
                 })
             })
     };
-    let (moving, unused, appending) = (
-        Arc::clone(&moved),
-        Arc::new(Mutex::new(FakeLog::default())),
-        Arc::clone(&log),
-    );
+    let moving = Arc::clone(&moved);
+    let unused = Arc::new(Mutex::new(FakeLog::default()));
+    let appending = Arc::clone(&log);
     let old = script(old, &moved).on::<ProduceRequest>(move |request, _| {
         *moving.lock().expect("no panic") = true;
         let mut refusal: RejectFn = Box::new(|_, _| refuse(ErrorCode::NotLeaderOrFollower));
@@ -422,7 +420,8 @@ async fn a_new_leader_is_found() {
         let mut none: RejectFn = Box::new(|_, _| None);
         Action::Answer(produce(&appending, &request, &mut none))
     });
-    let (old, _new) = (old.start(), new.start());
+    let old = old.start();
+    let _new = new.start();
     let producer = producer(&old.servers(), &[("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 3).await;
     assert_eq!(offsets(deliveries).await, [Some(0), Some(1), Some(2)]);
@@ -431,10 +430,8 @@ async fn a_new_leader_is_found() {
 
 #[tokio::test]
 async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
-    let (old, new) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let old = FakeBrokerBuilder::new().await;
+    let new = FakeBrokerBuilder::new().await;
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let script = |bound: FakeBrokerBuilder| {
@@ -450,7 +447,8 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
                 })
             })
     };
-    let (unused, appending) = (Arc::new(Mutex::new(FakeLog::default())), Arc::clone(&log));
+    let unused = Arc::new(Mutex::new(FakeLog::default()));
+    let appending = Arc::clone(&log);
     let old = script(old).on::<ProduceRequest>(move |request, _| {
         let mut refusal: RejectFn = Box::new(|_, _| {
             let current_leader = LeaderIdAndEpoch {
@@ -469,7 +467,8 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
         let mut none: RejectFn = Box::new(|_, _| None);
         Action::Answer(produce(&appending, &request, &mut none))
     });
-    let (old, _new) = (old.start(), new.start());
+    let old = old.start();
+    let _new = new.start();
     let producer = producer(&old.servers(), &[]).await;
     assert_eq!(
         send(&producer, "x")
@@ -485,13 +484,13 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
 #[tokio::test]
 async fn a_recreated_topic_uses_its_new_leader() {
     for newest_version in [12, 13] {
-        let (old, new) = (
-            FakeBrokerBuilder::new().await,
-            FakeBrokerBuilder::new().await,
-        );
+        let old = FakeBrokerBuilder::new().await;
+        let new = FakeBrokerBuilder::new().await;
         let ports = [(1, old.port()), (2, new.port())];
-        let (deleted, successor) = (Uuid::from_u128(7), Uuid::from_u128(8));
-        let (is_replaced, answer_is_due) = (Arc::new(AtomicBool::new(false)), Gate::new());
+        let deleted = Uuid::from_u128(7);
+        let successor = Uuid::from_u128(8);
+        let is_replaced = Arc::new(AtomicBool::new(false));
+        let answer_is_due = Gate::new();
         let script = |bound: FakeBrokerBuilder| {
             let is_replaced = Arc::clone(&is_replaced);
             bound
@@ -537,7 +536,8 @@ async fn a_recreated_topic_uses_its_new_leader() {
         });
         let new = script(new)
             .on::<ProduceRequest>(move |request, _| Action::Answer(answer(&request, None)));
-        let (old, _new) = (old.start(), new.start());
+        let old = old.start();
+        let _new = new.start();
         let config =
             ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", old.servers());
         let config = config
@@ -975,7 +975,8 @@ async fn hang_up(producer: &Producer, broker: i32) {
 #[tokio::test]
 async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let (appending, mut has_closed) = (Arc::clone(&log), false);
+    let appending = Arc::clone(&log);
+    let mut has_closed = false;
     let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
         move |request, _| {
             let response = store(&appending, &request);
@@ -1021,7 +1022,8 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
 #[tokio::test]
 async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_next() {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let (appending, mut delayed) = (Arc::clone(&log), BTreeMap::new());
+    let appending = Arc::clone(&log);
+    let mut delayed = BTreeMap::new();
     let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
         move |request, _| {
             let value = first_value(&request);
@@ -1078,7 +1080,9 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
 /// next request arrives. It rejects the value `invalid`.
 async fn with_ambiguous_first_write() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
-    let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
+    let appending = Arc::clone(&log);
+    let gate = Gate::new();
+    let mut has_doubted = false;
     let bound = with_metadata(FakeBrokerBuilder::new().await, &[1]).on::<ProduceRequest>(
         move |request, _| {
             let value = first_value(&request);
@@ -1123,11 +1127,9 @@ async fn with_ambiguous_first_write() -> (Fixture, Producer) {
 #[tokio::test]
 async fn a_refused_batch_does_not_duplicate_an_older_one_that_may_be_stored() {
     let (fixture, producer) = with_ambiguous_first_write().await;
-    let (older, invalid, last) = (
-        send(&producer, "older").await,
-        send(&producer, "invalid").await,
-        send(&producer, "last").await,
-    );
+    let older = send(&producer, "older").await;
+    let invalid = send(&producer, "invalid").await;
+    let last = send(&producer, "last").await;
     invalid.wait().await.expect_err("refused");
     older.wait().await.expect("delivered");
     last.wait().await.expect("delivered");
@@ -1174,7 +1176,8 @@ async fn callback_order(producer: &Producer, values: &[String]) -> Vec<String> {
             value: Some(value.as_bytes()),
             ..Default::default()
         };
-        let (order, value) = (Arc::clone(&order), value.clone());
+        let order = Arc::clone(&order);
+        let value = value.clone();
         producer
             .send_with(record, move |_| order.lock().expect("no panic").push(value))
             .await
@@ -1202,14 +1205,13 @@ async fn a_callback_waits_for_that_of_an_older_batch_which_is_sent_again() {
 
 #[tokio::test]
 async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer() {
-    let (old, new) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let old = FakeBrokerBuilder::new().await;
+    let new = FakeBrokerBuilder::new().await;
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let script = |bound: FakeBrokerBuilder, is_old: bool| {
-        let (watched, appending) = (Arc::clone(&log), Arc::clone(&log));
+        let watched = Arc::clone(&log);
+        let appending = Arc::clone(&log);
         let bound = with_metadata(bound, &[1]).on::<MetadataRequest>(move |request, _| {
             let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 {
                 (1, 0)

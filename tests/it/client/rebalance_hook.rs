@@ -109,7 +109,8 @@ impl RebalanceHook for FailOnceHook<'_> {
 async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
     for is_thrown_out in [false, true] {
         let changes = Arc::new(AtomicBool::new(false));
-        let (has_changed, mut told) = (Arc::clone(&changes), rebalancing_heartbeats(1));
+        let has_changed = Arc::clone(&changes);
+        let mut told = rebalancing_heartbeats(1);
         let bound = coordinator(vec![vec![0]], move |request| {
             match has_changed.load(Ordering::SeqCst) {
                 true if is_thrown_out && request.generation_id == 1 => ErrorCode::IllegalGeneration,
@@ -390,12 +391,10 @@ async fn the_hook_is_called_for_an_empty_assignment() {
             .property("allow.auto.create.topics", "false")
             .property(key, value)
             .build();
-        let (consumer, mut ends) = (
-            Consumer::new(&config.expect("valid"))
-                .await
-                .expect("connects"),
-            AddedCounts::default(),
-        );
+        let consumer = Consumer::new(&config.expect("valid"))
+            .await
+            .expect("connects");
+        let mut ends = AddedCounts::default();
         // The member joins with no partitions, gains one, and then loses it without gaining any.
         for (topic, added) in [("none", 0), ("t", 1), ("none", 0)] {
             consumer.subscribe([topic]).expect("a group");

@@ -35,10 +35,8 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         let broker = bound.await.start();
         let (consumer, events) = member(&broker, "range").await;
         read(&consumer, 5).await;
-        let (before, joins) = (
-            consumer.group_metadata().expect("a group"),
-            broker.requests::<JoinGroupRequest>().len(),
-        );
+        let before = consumer.group_metadata().expect("a group");
+        let joins = broker.requests::<JoinGroupRequest>().len();
         throws_out.store(true, Ordering::SeqCst);
         while events.lock().expect("no panic").len() < 2 {
             sleep(Duration::from_millis(5)).await;

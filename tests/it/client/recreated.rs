@@ -66,7 +66,8 @@ impl TestCluster {
 /// Returns a proxy, the cluster that it leads to, and the cluster that is to replace it.
 async fn old_and_new() -> (Proxy, TestCluster, TestCluster) {
     let proxy = Proxy::start().await;
-    let (old, new) = (TestCluster::start(&proxy), TestCluster::start(&proxy));
+    let old = TestCluster::start(&proxy);
+    let new = TestCluster::start(&proxy);
     proxy.forward_to(old.address);
     (proxy, old, new)
 }

@@ -130,7 +130,8 @@ async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
         ProxyMode::Cut(900),
     ];
     for (round, mood) in moods.into_iter().enumerate() {
-        let (first, second) = (format!("{round} plain"), format!("{round} transactional"));
+        let first = format!("{round} plain");
+        let second = format!("{round} transactional");
         let outage = async {
             proxy.turn(mood);
             tokio::time::sleep(Duration::from_millis(300)).await;

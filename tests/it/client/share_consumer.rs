@@ -189,10 +189,8 @@ async fn members_share_a_partition() {
         ("share.acquire.mode", "record_limit"),
         ("max.poll.records", "2"),
     ];
-    let (a, b) = (
-        consumer(&broker, &limited).await,
-        consumer(&broker, &limited).await,
-    );
+    let a = consumer(&broker, &limited).await;
+    let b = consumer(&broker, &limited).await;
     for _ in 0..4 {
         assert_eq!(
             broker

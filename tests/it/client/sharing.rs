@@ -94,8 +94,10 @@ async fn sends_that_wait_for_a_topic_or_a_partition_share_their_retries() {
 
 #[tokio::test]
 async fn another_caller_sends_the_request_if_the_first_is_cancelled() {
-    let (bound, gate) = (FakeBrokerBuilder::new().await, Gate::new());
-    let (all, held) = (metadata(&[(1, bound.port())], &[], 0), gate.clone());
+    let bound = FakeBrokerBuilder::new().await;
+    let gate = Gate::new();
+    let all = metadata(&[(1, bound.port())], &[], 0);
+    let held = gate.clone();
     let mut count = 0;
     let broker = bound
         .on::<MetadataRequest>(move |_, _| {

@@ -21,10 +21,8 @@ use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 #[tokio::test]
 async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
-    let (frozen, healthy) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let frozen = FakeBrokerBuilder::new().await;
+    let healthy = FakeBrokerBuilder::new().await;
     let brokers = [(1, frozen.port()), (2, healthy.port())];
     let about =
         move |request: MetadataRequest, _| metadata_for(&request, metadata(&brokers, &[], 0));
@@ -70,10 +68,8 @@ async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
     let config =
         ClientConfig::with_servers(ClientKind::Consumer, &frozen.servers()).expect("valid");
     let cluster = Cluster::connect(&config, "test").await.expect("connects");
-    let (fetches, fetch) = (
-        cluster.connection(1, Use::Fetch).await.expect("connects"),
-        FetchRequest::default(),
-    );
+    let fetches = cluster.connection(1, Use::Fetch).await.expect("connects");
+    let fetch = FetchRequest::default();
     let (refreshed, _) = tokio::join!(
         cluster.refresh(Topics::All, AutoCreate::Never),
         fetches.send_within(&fetch, Duration::from_millis(50))
@@ -89,10 +85,8 @@ async fn a_fetch_that_times_out_ends_the_other_requests_to_its_broker() {
 
 #[tokio::test]
 async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_session_timeout() {
-    let (old, new) = (
-        coordinator(vec![vec![0]], |_| ErrorCode::None).await,
-        coordinator(vec![vec![0]], |_| ErrorCode::None).await,
-    );
+    let old = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
+    let new = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let brokers = [(1, old.port()), (2, new.port())];
     let frozen = Arc::new(AtomicBool::new(false));
     let script = |bound: FakeBrokerBuilder| {
@@ -115,7 +109,8 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
             })
         })
     };
-    let (freezes, is_frozen) = (Arc::clone(&frozen), Arc::clone(&frozen));
+    let freezes = Arc::clone(&frozen);
+    let is_frozen = Arc::clone(&frozen);
     let old = script(old).on::<OffsetCommitRequest>(move |_, _| {
         freezes.store(true, Ordering::SeqCst);
         Action::Silence
@@ -124,7 +119,8 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
         true => Action::Silence,
         false => Action::Answer(HeartbeatResponse::default()),
     });
-    let (old, new) = (old.start(), script(new).start());
+    let old = old.start();
+    let new = script(new).start();
     let properties = [
         ("group.id", "g"),
         ("enable.auto.commit", "false"),

@@ -41,10 +41,8 @@ async fn refresh(cluster: &Cluster) {
 
 #[tokio::test]
 async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() {
-    let (stale, healthy) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
+    let stale = FakeBrokerBuilder::new().await;
+    let healthy = FakeBrokerBuilder::new().await;
     let brokers = [(1, stale.port()), (2, healthy.port())];
     let stale = stale
         .on::<MetadataRequest>(move |request, _| {
@@ -72,11 +70,10 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
 
 #[tokio::test]
 async fn connections_follow_a_broker_to_its_new_address() {
-    let (old, new) = (
-        FakeBrokerBuilder::new().await,
-        FakeBrokerBuilder::new().await,
-    );
-    let (old_port, new_port) = (old.port(), new.port());
+    let old = FakeBrokerBuilder::new().await;
+    let new = FakeBrokerBuilder::new().await;
+    let old_port = old.port();
+    let new_port = new.port();
     let has_moved = Arc::new(AtomicBool::new(false));
     let answer = |has_moved: Arc<AtomicBool>| {
         move |request: MetadataRequest, _: i16| {
@@ -88,10 +85,8 @@ async fn connections_follow_a_broker_to_its_new_address() {
             metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))
         }
     };
-    let (old, new) = (
-        old.on(answer(Arc::clone(&has_moved))).start(),
-        new.on(answer(Arc::clone(&has_moved))).start(),
-    );
+    let old = old.on(answer(Arc::clone(&has_moved))).start();
+    let new = new.on(answer(Arc::clone(&has_moved))).start();
     let cluster = connect(&old).await;
     let config = ClientConfig::with_servers(ClientKind::Consumer, &old.servers()).expect("valid");
     let apart = cluster.with_own_connections(Use::Fetch, &config, "test");
@@ -254,12 +249,14 @@ async fn a_seek_without_an_epoch_waits_for_the_epoch_of_an_offset_that_the_calle
 
 #[tokio::test]
 async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_known_one() {
-    let (present, former) = (Uuid::from_u128(8), Uuid::from_u128(7));
+    let present = Uuid::from_u128(8);
+    let former = Uuid::from_u128(7);
     let bound = broker_with_log().await;
     let port = bound.port();
     let stale_answers = Arc::new(AtomicUsize::new(0));
     let is_stale = Arc::new(AtomicBool::new(false));
-    let (counted, stale) = (Arc::clone(&stale_answers), Arc::clone(&is_stale));
+    let counted = Arc::clone(&stale_answers);
+    let stale = Arc::clone(&is_stale);
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
         let is_stale = stale.load(Ordering::SeqCst) && counted.fetch_add(1, Ordering::SeqCst) < 3;
@@ -295,7 +292,8 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
 
 #[tokio::test]
 async fn the_late_answer_of_a_former_leader_resets_nothing() {
-    let (old, new) = (broker_with_log().await, broker_with_log().await);
+    let old = broker_with_log().await;
+    let new = broker_with_log().await;
     let brokers = [(1, old.port()), (2, new.port())];
     let moved = Arc::new(AtomicBool::new(false));
     let script = |bound: FakeBrokerBuilder| {
@@ -312,7 +310,8 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
             other => other,
         }
     };
-    let (late, later) = (Gate::new(), Gate::new());
+    let late = Gate::new();
+    let later = Gate::new();
     let out_of_range = PartitionData {
         error_code: ErrorCode::OffsetOutOfRange.code(),
         ..Default::default()
@@ -348,7 +347,8 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
 
 #[tokio::test]
 async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
-    let (leader, follower) = (broker_with_log().await, broker_with_log().await);
+    let leader = broker_with_log().await;
+    let follower = broker_with_log().await;
     let brokers = [(1, leader.port()), (2, follower.port())];
     let alive = Arc::new(AtomicUsize::new(2));
     let script = |bound: FakeBrokerBuilder| {
@@ -364,8 +364,10 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
         Action::Answer(response) => Action::AnswerAfter(gate.clone(), response),
         other => other,
     };
-    let (late, later) = (Gate::new(), Gate::new());
-    let (gate, is_alive) = (later.clone(), Arc::clone(&alive));
+    let late = Gate::new();
+    let later = Gate::new();
+    let gate = later.clone();
+    let is_alive = Arc::clone(&alive);
     let log = [(0, 4, batch(0, &["a", "b", "c", "d"]))];
     let leader = script(leader).on::<FetchRequest>(move |request, _| {
         match is_alive.load(Ordering::SeqCst) {
@@ -390,7 +392,8 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
             }),
         )
     });
-    let (leader, follower) = (leader.start(), follower.start());
+    let leader = leader.start();
+    let follower = follower.start();
     let consumer = consumer(
         &leader,
         &[("client.rack", "b"), ("auto.offset.reset", "earliest")],

@@ -795,10 +795,8 @@ async fn offset_commits_use_the_topic_id_if_it_is_known() {
     let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
-    let (offsets, group) = (
-        BTreeMap::from([(TopicPartition::new("t", 0), OffsetAndMetadata::from(5))]),
-        ConsumerGroupMetadata::new("g"),
-    );
+    let offsets = BTreeMap::from([(TopicPartition::new("t", 0), OffsetAndMetadata::from(5))]);
+    let group = ConsumerGroupMetadata::new("g");
     producer
         .send_offsets_to_transaction(&offsets, &group)
         .await

@@ -98,7 +98,8 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
             committed: true,
             ..Default::default()
         };
-        let (transactional_id, group_id) = ("ahead".to_owned(), "g".to_owned());
+        let transactional_id = "ahead".to_owned();
+        let group_id = "g".to_owned();
         let add = AddOffsetsToTxnRequest {
             transactional_id,
             producer_id,
@@ -187,7 +188,8 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     .await
     .expect("connects");
     consumer.subscribe(["shared"]);
-    let (mut seen, end) = (BTreeSet::new(), Instant::now() + TIMEOUT);
+    let mut seen = BTreeSet::new();
+    let end = Instant::now() + TIMEOUT;
     for round in 0..2 {
         produce_numbers(&cluster, "shared", PARTITIONS, 60 * round..60 * (round + 1)).await;
         while seen.len() < 60 * (round as usize + 1) {

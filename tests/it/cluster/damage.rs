@@ -122,7 +122,8 @@ async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
 #[ignore = "slow"]
 async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let cluster = start_with_records().await;
-    let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
+    let servers = cluster.bootstrap();
+    let leader = cluster.whole("t").await[&0];
     let data = cluster.dir.path().join(format!("data-{leader}"));
     let aside = block_repairs(&cluster, leader);
     overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);

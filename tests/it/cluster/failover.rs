@@ -47,7 +47,8 @@ async fn values(cluster: &Cluster, topic: &str, partition: i32, count: u32) -> V
     let partition = TopicPartition::new(topic, partition);
     consumer.assign([partition.clone()]);
     consumer.seek_to_beginning(&[partition]).expect("assigned");
-    let (mut found, end) = (Vec::new(), Instant::now() + TIMEOUT);
+    let mut found = Vec::new();
+    let end = Instant::now() + TIMEOUT;
     while found.len() < count as usize {
         assert!(Instant::now() < end, "{} of {count} records", found.len());
         for record in consumer
@@ -72,7 +73,8 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
         3,
         "the partitions are spread: {leaders:?}"
     );
-    let (written, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let written = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
     let victim = leaders[&0];
     let process = cluster.take(victim);
     let (count, ()) = tokio::join!(write(&cluster, "t", &written, &is_over), async {
@@ -100,7 +102,8 @@ async fn a_rolling_restart_loses_nothing() {
     let mut cluster = Cluster::start();
     cluster.create("t", PARTITIONS).await;
     cluster.whole("t").await;
-    let (written, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let written = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
     let mut total = 0;
     for id in 1..=3 {
         let process = cluster.take(id);
@@ -168,17 +171,15 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     cluster.create("t", MANY_PARTITIONS).await;
     cluster.whole("t").await;
     let busy: Vec<i32> = (0..MANY_PARTITIONS).step_by(20).collect();
-    let (written, is_over) = (
-        Arc::new(AtomicU32::new(0)),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let written = Arc::new(AtomicU32::new(0));
+    let is_over = Arc::new(AtomicBool::new(false));
     // Write from a separate thread, because stopping or starting a node blocks this thread.
     let writer = {
-        let (runtime, config) = (
-            tokio::runtime::Handle::current(),
-            cluster.config(ClientKind::Producer, &[]),
-        );
-        let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));
+        let runtime = tokio::runtime::Handle::current();
+        let config = cluster.config(ClientKind::Producer, &[]);
+        let busy = busy.clone();
+        let written = Arc::clone(&written);
+        let is_over = Arc::clone(&is_over);
         std::thread::spawn(move || {
             runtime.block_on(write_concurrently(&config, &busy, &written, &is_over))
         })

@@ -59,7 +59,8 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
         .dir
         .path()
         .join(format!("data-{leader}/t-0/{:020}.log", 0));
-    let (follower, leader) = (cluster.take(leader % 3 + 1), cluster.take(leader));
+    let follower = cluster.take(leader % 3 + 1);
+    let leader = cluster.take(leader);
     follower.signal(Signal::STOP);
     let mut connection = leader.connect();
     for value in ["first", "second"] {
@@ -125,7 +126,8 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
             "flush.messages=1",
         ],
     );
-    let (leader, follower) = (cluster.take(leader), cluster.take(follower));
+    let leader = cluster.take(leader);
+    let follower = cluster.take(follower);
     let end = Instant::now() + TIMEOUT;
     while !syncs_every_record(&mut follower.connect(), "t") {
         assert!(

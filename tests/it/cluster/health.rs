@@ -155,10 +155,8 @@ async fn can_stop_respects_a_min_isr_that_only_one_broker_sets() {
     std::fs::write(&cluster.nodes[0].properties, text).expect("written");
     for node in &cluster.nodes {
         // Disable ELR, which would force one min.insync.replicas value on all brokers.
-        let (file, feature) = (
-            node.properties.display().to_string(),
-            "eligible.leader.replicas.version=0",
-        );
+        let file = node.properties.display().to_string();
+        let feature = "eligible.leader.replicas.version=0";
         tool(
             "kafka-storage",
             &[

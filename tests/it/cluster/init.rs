@@ -39,7 +39,8 @@ fn expect_failure(within: &Path, line: &str, cause: &str) {
 #[test]
 fn a_second_run_renews_and_adds_and_keeps_the_identity_and_edits() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (home, cluster) = (dir.path(), dir.path().join("c"));
+    let home = dir.path();
+    let cluster = dir.path().join("c");
     let read = |name: &str| fs::read_to_string(cluster.join(name)).expect("readable");
     expect_failure(home, "cluster init c a b", "needs three hosts");
     assert!(!cluster.exists());
@@ -147,7 +148,8 @@ fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
 #[test]
 fn changed_settings_reach_an_edited_file() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (home, file) = (dir.path(), dir.path().join("c/nodes/a/server.properties"));
+    let home = dir.path();
+    let file = dir.path().join("c/nodes/a/server.properties");
     let read = || fs::read_to_string(&file).expect("readable");
     init(home, "c a b c --override num.partitions=2");
 
@@ -172,7 +174,8 @@ fn changed_settings_reach_an_edited_file() {
 #[test]
 fn an_edited_file_gets_a_warning_only_for_a_conflict() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (home, name) = (dir.path(), "c/nodes/a/server.properties");
+    let home = dir.path();
+    let name = "c/nodes/a/server.properties";
     let warnings = |words: &str| warnings_of_init(home, words);
     init(home, "c a b c");
     let generated = fs::read_to_string(home.join(name)).expect("readable");
@@ -193,7 +196,8 @@ fn an_edited_file_gets_a_warning_only_for_a_conflict() {
 #[test]
 fn a_new_id_reaches_edited_files_and_a_removed_host_leaves_no_folder() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (home, cluster) = (dir.path(), dir.path().join("c"));
+    let home = dir.path();
+    let cluster = dir.path().join("c");
     let read = |name: &str| fs::read_to_string(cluster.join(name)).expect("readable");
     init(home, "c a b c d e --remote /b --data-dir /home/kafka");
     assert!(read("nodes/a/ottla.service").contains("\nProtectHome=read-only\n"));

@@ -441,7 +441,8 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
     cluster.take(3).kill();
     // Metadata is applied in order, so a broker that sees the fencing also has the ACL.
     for node in &cluster.nodes[..2] {
-        let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + TIMEOUT);
+        let server = format!("127.0.0.1:{}", node.port);
+        let end = Instant::now() + TIMEOUT;
         while tool(
             "kafka-cluster",
             &["list-endpoints", "--bootstrap-server", &server],
@@ -538,7 +539,8 @@ async fn in_sync_replicas_are_not_throttled() {
         "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes",
     );
     // Broker 2's first fetch exhausts its throttle for longer than replica.lag.time.max.ms.
-    let (admin, end) = (cluster.admin().await, Instant::now() + TIMEOUT);
+    let admin = cluster.admin().await;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let directories = admin
             .describe_log_dirs(&[2], None)

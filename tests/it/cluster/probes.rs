@@ -22,10 +22,8 @@ pub(super) fn enable_metrics(node: &Node) -> String {
 fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
-    let (metrics, clients) = (
-        enable_metrics(&cluster.nodes[0]),
-        format!("127.0.0.1:{}", cluster.nodes[0].port),
-    );
+    let metrics = enable_metrics(&cluster.nodes[0]);
+    let clients = format!("127.0.0.1:{}", cluster.nodes[0].port);
     let file = cluster.nodes[0].properties.display().to_string();
     let mut first = command(&["--config", &file]);
     let mut first = Process::spawn(

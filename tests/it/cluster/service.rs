@@ -169,7 +169,8 @@ fn write_everywhere(connection: &mut Connection, topic_id: Uuid, round: i32) -> 
         ..Default::default()
     };
     // Subscribe to an unused topic, so that no group needs an assignment.
-    let (member_id, topics) = (format!("member-{round}"), Some(vec!["other".to_owned()]));
+    let member_id = format!("member-{round}");
+    let topics = Some(vec!["other".to_owned()]);
     let consume = ConsumerGroupHeartbeatRequest {
         group_id: "consumers".to_owned(),
         member_id: member_id.clone(),

@@ -75,7 +75,8 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
             followers[at].replica_directory_id.to_string(),
         )
     };
-    let ((dead, dead_directory), (living, living_directory)) = (names(0), names(1));
+    let (dead, dead_directory) = names(0);
+    let (living, living_directory) = names(1);
     cluster.take(followers[0].replica_id).kill();
     let refusal = refused_removal(&servers, &living, &living_directory, &["--dry-run"]);
     assert!(
@@ -200,10 +201,8 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         .iter()
         .find(|voter| voter.replica_id != quorum.leader_id)
         .expect("a follower");
-    let (id, directory) = (
-        leaving.replica_id.to_string(),
-        leaving.replica_directory_id.to_string(),
-    );
+    let id = leaving.replica_id.to_string();
+    let directory = leaving.replica_directory_id.to_string();
     let leader = format!("127.0.0.1:{}", quorum.nodes[&quorum.leader_id][0].port);
     let wait_for_controllers = |count: usize| {
         let listed = || {

@@ -59,15 +59,14 @@ fn only_a_single_node_defaults_to_replication_factor_1() {
 
 #[test]
 fn a_container_that_cannot_join_the_cluster_fails_to_start() {
-    let (other, id) = (Container::new().controller, "sB2uZnh5TGWkQnRvM7cFWA");
+    let other = Container::new().controller;
+    let id = "sB2uZnh5TGWkQnRvM7cFWA";
     let old = || Container::new().with("KAFKA_LISTENERS=PLAINTEXT://{clients}");
     let zookeeper = || old().with("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181");
     let sole_voter =
         || Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller}");
-    let (bootstrap, initial) = (
-        format!("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={other}"),
-        format!("KAFKA_INITIAL_CONTROLLERS=2@{other}:{id}"),
-    );
+    let bootstrap = format!("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={other}");
+    let initial = format!("KAFKA_INITIAL_CONTROLLERS=2@{other}:{id}");
     for (container, words) in [
         (
             zookeeper().with("KAFKA_BROKER_ID=1 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"),

@@ -74,10 +74,8 @@ fn registry(urls: &str) -> Registry {
 
 #[tokio::test]
 async fn the_client_moves_to_the_instance_that_answers_and_stays_there() {
-    let (failing, healthy) = (
-        Mock::always("503 Down", json!({})),
-        Mock::always("200 OK", json!([1])),
-    );
+    let failing = Mock::always("503 Down", json!({}));
+    let healthy = Mock::always("200 OK", json!([1]));
     let registry = registry(&format!("{},{}/apis/ccompat/v7/", failing.url, healthy.url));
     for _ in 0..2 {
         assert_eq!(registry.versions("a/b c", false).await, Ok(vec![1]));

@@ -146,7 +146,8 @@ fn a_resumed_zombie_leader_assigns_no_duplicate_id() {
         )
     }));
     let index = eventually("one leads", || both.iter().position(is_leader));
-    let (old, new) = (&both[index], &both[1 - index]);
+    let old = &both[index];
+    let new = &both[1 - index];
     old.signal(Signal::STOP);
     let url = old.url.clone();
     let waiting = std::thread::spawn(move || register(&url, "late"));
@@ -225,10 +226,8 @@ fn the_broker_drops_a_write_that_arrives_after_the_next_leader_has_written() {
 
 #[test]
 fn look_ups_continue_without_the_broker_and_changes_when_it_is_back() {
-    let (dir, address) = (
-        tempfile::tempdir().expect("a directory"),
-        free_address().to_string(),
-    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = free_address().to_string();
     let serve = || {
         Broker::start_command(&mut broker::command(&[
             "--data",

@@ -27,7 +27,8 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("text.avsc");
     std::fs::write(&file, TEXT)?;
-    let (file, url) = (file.display(), &registry.url);
+    let file = file.display();
+    let url = &registry.url;
     // Test the global config last, because it also affects the other topics.
     for (topic, method, path, body) in [
         (
@@ -169,10 +170,8 @@ fn a_deserializer_logs_a_rule_of_readers_once() {
         "/subjects/t-value/versions",
         json!({"schema": TEXT, "ruleSet": encryption_rules()}),
     );
-    let (client, schema) = (
-        RegistryClient::new(&registry.url).expect("a client"),
-        Schema::avro(TEXT).expect("a schema"),
-    );
+    let client = RegistryClient::new(&registry.url).expect("a client");
+    let schema = Schema::avro(TEXT).expect("a schema");
     let deserializer = Deserializer::<String>::avro(&client, &schema).expect("a deserializer");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -92,8 +92,10 @@ fn a_topic_that_was_created_again_gets_no_write() {
 
 #[test]
 fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    let (passwords, jaas) = (dir.path().join("passwords"), dir.path().join("jaas"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let passwords = dir.path().join("passwords");
+    let jaas = dir.path().join("jaas");
     std::fs::write(&passwords, "ann: secret,admin\r\nbob: secret,guest").expect("written");
     let module = "org.eclipse.jetty.jaas.spi.PropertyFileLoginModule";
     std::fs::write(
@@ -235,11 +237,9 @@ fn a_port_conflict_suggests_the_port_option() {
 
 #[test]
 fn the_launcher_and_the_variables_of_the_image_configure_it() {
-    let (broker, dir, address) = (
-        Broker::start(),
-        tempfile::tempdir().expect("a directory"),
-        free_address(),
-    );
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = free_address();
     let file = dir.path().join("schema-registry.properties");
     std::fs::write(
         &file,

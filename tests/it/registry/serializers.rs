@@ -260,7 +260,8 @@ async fn the_imports_of_a_descriptor_become_references() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow::Result<()> {
-    let ((_broker, server), folder) = (start(), tempfile::tempdir()?);
+    let (_broker, server) = start();
+    let folder = tempfile::tempdir()?;
     let registry = RegistryClient::new(&server.url)?;
     std::fs::write(
         folder.path().join("order.json"),
@@ -312,7 +313,8 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
 
 #[tokio::test]
 async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()> {
-    let (broker, folder) = (Broker::start(), tempfile::tempdir()?);
+    let broker = Broker::start();
+    let folder = tempfile::tempdir()?;
     let folder = folder.path().display().to_string();
     assert!(
         call(&format!("ottla certificates {folder}/made"))
@@ -322,10 +324,8 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
             .success()
     );
     std::fs::write(format!("{folder}/passwords"), "ann: secret")?;
-    let (keystore, passwords) = (
-        format!("ssl.keystore.location={folder}/made/server/server.pem"),
-        format!("authentication.password.file={folder}/passwords"),
-    );
+    let keystore = format!("ssl.keystore.location={folder}/made/server/server.pem");
+    let passwords = format!("authentication.password.file={folder}/passwords");
     let secured = [
         "listeners=https://localhost:0",
         "ssl.keystore.type=PEM",

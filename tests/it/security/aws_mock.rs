@@ -94,11 +94,9 @@ fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
                 text.replace(plain, escape)
             })
     };
-    let (credential, time, token) = (
-        field("x-amz-credential"),
-        field("x-amz-date"),
-        field("x-amz-security-token"),
-    );
+    let credential = field("x-amz-credential");
+    let time = field("x-amz-date");
+    let token = field("x-amz-security-token");
     let fixed = [
         "action",
         "x-amz-algorithm",
@@ -169,11 +167,10 @@ impl Msk {
         session_lifetime_ms: i64,
         at_login: impl Fn() + Send + 'static,
     ) -> Msk {
-        let (bound, logins) = (
-            FakeBrokerBuilder::new().await,
-            Arc::new(Mutex::new(Vec::new())),
-        );
-        let (port, seen) = (bound.port(), Arc::clone(&logins));
+        let bound = FakeBrokerBuilder::new().await;
+        let logins = Arc::new(Mutex::new(Vec::new()));
+        let port = bound.port();
+        let seen = Arc::clone(&logins);
         let bound =
             bound.on(|_: SaslHandshakeRequest, _| Action::Answer(SaslHandshakeResponse::default()));
         let bound = bound.on(move |_: MetadataRequest, _| {

@@ -337,7 +337,8 @@ async fn a_profile_keeps_a_command_that_completion_never_runs() {
 
 #[tokio::test]
 async fn credential_commands_cannot_be_set_remotely() {
-    let (node, script) = (SecuredBroker::start(""), Script::new("echo s3cret-a"));
+    let node = SecuredBroker::start("");
+    let script = Script::new("echo s3cret-a");
     let store = node
         .properties("SASL_SSL", &script.login("PLAIN"))
         .replace('\n', "\nkafkastore.");

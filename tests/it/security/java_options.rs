@@ -42,12 +42,10 @@ fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
         "com.redhat.fips=true",
     ];
     for (variable, option) in VARIABLES.into_iter().zip(refused) {
-        let (options, named) = (
-            format!("-Xmx1G -D{option}"),
-            format!(
-                "-D{} in {variable}",
-                option.split('=').next().expect("a name")
-            ),
+        let options = format!("-Xmx1G -D{option}");
+        let named = format!(
+            "-D{} in {variable}",
+            option.split('=').next().expect("a name")
         );
         let mut serve = command(&["server.properties", "--ephemeral", "--until-stdin-ends"]);
         assert_refused(
@@ -84,10 +82,8 @@ fn a_tool_applies_the_supported_options() {
             .revoke(&[], Validity::days(1))
             .expect("a list"),
     );
-    let (no_truststore, token) = (
-        "ssl.truststore.location=",
-        "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:ca.pem",
-    );
+    let no_truststore = "ssl.truststore.location=";
+    let token = "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:ca.pem";
     let jaas = "sasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
                 username=\"alice\" password=\"s3cret-a\";";
     let provider = "config.providers=e\nconfig.providers.e.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
@@ -179,10 +175,8 @@ fn a_tool_applies_the_supported_options() {
 
 #[tokio::test]
 async fn a_listener_defaults_to_the_truststore_in_java_options_and_not_to_system_cas() {
-    let (first, public) = (
-        SecuredBroker::start("ssl.client.auth=required\nssl.truststore.location="),
-        new_authority("CN=public"),
-    );
+    let first = SecuredBroker::start("ssl.client.auth=required\nssl.truststore.location=");
+    let public = new_authority("CN=public");
     let mut serve = command(&["server.properties", "--ephemeral"]);
     serve
         .env("JAVA_TOOL_OPTIONS", "-Djavax.net.ssl.trustStore=ca.pem")

@@ -122,7 +122,8 @@ impl SecuredBroker {
 
     /// Returns client properties that trust the test CA. The lines in `more` take precedence.
     fn properties(&self, protocol: &str, more: &str) -> String {
-        let (address, dir) = (self.address(protocol), self.dir.path().display());
+        let address = self.address(protocol);
+        let dir = self.dir.path().display();
         format!(
             "bootstrap.servers={address}\nsecurity.protocol={protocol}\nssl.truststore.type=PEM\nssl.truststore.location={dir}/ca.pem\n{more}"
         )

@@ -294,7 +294,8 @@ async fn the_role_of_the_instance_or_pod_comes_last() {
 async fn a_failed_credential_source_never_falls_back_to_another_identity() {
     let user = User::new().await;
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
-    let (none, damaged) = ("/nonexistent", user.write("damaged", "[default]\n\ns3cret"));
+    let none = "/nonexistent";
+    let damaged = user.write("damaged", "[default]\n\ns3cret");
     let pasted = user.write(
         "pasted",
         "[default]\nexport AWS_ACCESS_KEY_ID=\"id\"\nexport AWS_SECRET_ACCESS_KEY=\"s3cret\"",

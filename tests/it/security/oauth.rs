@@ -177,10 +177,8 @@ async fn any_audience_is_accepted_only_on_request() {
         "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys",
         issuer.url
     );
-    let (allowed, of_mail) = (
-        format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true"),
-        token(1, "mail", 3600),
-    );
+    let allowed = format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true");
+    let of_mail = token(1, "mail", 3600);
     let secured = SecuredBroker::start(&allowed);
     secured
         .connect("SASL_SSL", &with_token_file(&secured, &of_mail))
@@ -226,7 +224,8 @@ async fn the_broker_picks_up_a_rotated_issuer_key() {
 #[tokio::test]
 async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
     let issuer = Issuer::start();
-    let (node, url) = (issuer.broker(), format!("{}/token", issuer.url));
+    let node = issuer.broker();
+    let url = format!("{}/token", issuer.url);
     let librdkafka = format!(
         "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url={url}\n\
          sasl.oauthbearer.client.id=orders\nsasl.oauthbearer.client.secret={SECRET}"

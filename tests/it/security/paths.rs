@@ -29,14 +29,10 @@ async fn connect(client: &ClientTls, server: &ServerTls, host: &str) -> Result<(
 async fn client_and_broker_validate_chains_per_rfc_5280() {
     let golden: Value =
         serde_json::from_str(include_str!("../../golden/tls/paths.json")).expect("JSON");
-    let (authority, lists) = (
-        new_authority("CN=other"),
-        tempfile::NamedTempFile::new().expect("a file"),
-    );
-    let (usual, path) = (
-        server_certificate(&authority, Validity::days(1)),
-        lists.path().display().to_string(),
-    );
+    let authority = new_authority("CN=other");
+    let lists = tempfile::NamedTempFile::new().expect("a file");
+    let usual = server_certificate(&authority, Validity::days(1));
+    let path = lists.path().display().to_string();
     let mut wrong = Vec::new();
     for case in golden["cases"].as_array().expect("cases") {
         let [title, refusal, chain, trusted, crl, host] =

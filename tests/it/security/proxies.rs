@@ -23,10 +23,8 @@ fn proxy(target: String) -> MockHttpServer {
             .write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n")
             .expect("written");
         for (from, to) in [(&client, &server), (&server, &client)] {
-            let (mut from, mut to) = (
-                from.try_clone().expect("a socket"),
-                to.try_clone().expect("a socket"),
-            );
+            let mut from = from.try_clone().expect("a socket");
+            let mut to = to.try_clone().expect("a socket");
             std::thread::spawn(move || {
                 (
                     std::io::copy(&mut from, &mut to),
@@ -40,12 +38,11 @@ fn proxy(target: String) -> MockHttpServer {
 #[tokio::test]
 async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
     let issuer = Issuer::start();
-    let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
+    let node = issuer.broker();
+    let address = issuer.url.trim_start_matches("http://");
     // The broker's TLS listener acts as an untrusted server.
-    let (to_stranger, proxy) = (
-        proxy(node.address("SSL").to_string()),
-        proxy(address.to_owned()),
-    );
+    let to_stranger = proxy(node.address("SSL").to_string());
+    let proxy = proxy(address.to_owned());
     // Nothing listens there, so the port refuses connections, as a firewall would.
     let closed = test_support::ports::free_address().to_string();
     let list_at = |url: &str| {

@@ -7,10 +7,8 @@ const CLASS: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProv
 #[tokio::test]
 async fn responses_never_reveal_config_provider_values() {
     let files = tempfile::tempdir().expect("a directory");
-    let (allowed, private) = (
-        files.path().join("allowed").display().to_string(),
-        files.path().display().to_string(),
-    );
+    let allowed = files.path().join("allowed").display().to_string();
+    let private = files.path().display().to_string();
     std::fs::create_dir(&allowed).expect("created");
     for (folder, name, text) in [
         (&allowed, "word", SECRET),

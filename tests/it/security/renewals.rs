@@ -22,7 +22,8 @@ const EXPIRY_METRIC: &str = "kafka_server_certificate_expiry_days{listener=\"SSL
 
 /// Returns keystores that other nodes would reject, each with part of the expected error.
 fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
-    let (hosts, valid) = (["127.0.0.1"], Validity::days(200));
+    let hosts = ["127.0.0.1"];
+    let valid = Validity::days(200);
     let issue = |subject, hosts: &[&str], validity| {
         authority
             .issue(subject, hosts, validity)
@@ -124,10 +125,8 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
     let [root, both, server_only] = ["root", "forBoth", "forServers"]
         .map(|key| golden[key].as_str().expect("text").replace('\n', " "));
     let dir = tempfile::tempdir().expect("a directory");
-    let (key, file) = (
-        golden["key"].as_str().expect("a key").replace('\n', " "),
-        dir.path().join("chain.pem"),
-    );
+    let key = golden["key"].as_str().expect("a key").replace('\n', " ");
+    let file = dir.path().join("chain.pem");
     std::fs::write(&file, both).expect("written");
     let node = SecuredBroker::start(&format!(
         "{INTER_NODE_CONFIG}\nssl.keystore.location=\nssl.key.pem={key}\nssl.certificate.location={}\nssl.truststore.location=\nssl.ca.pem={root}",
@@ -144,10 +143,8 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
 
 #[tokio::test]
 async fn the_ca_can_be_rotated_in_steps() {
-    let (node, next) = (
-        SecuredBroker::start(INTER_NODE_CONFIG),
-        new_authority("CN=next ca"),
-    );
+    let node = SecuredBroker::start(INTER_NODE_CONFIG);
+    let next = new_authority("CN=next ca");
     replace(&node, "ca.pem", next.certificate());
     force_reload(&node).await;
     node.logged("listener SSL keeps its certificates: other brokers could no longer connect");
@@ -231,10 +228,8 @@ async fn a_revocation_applies_without_a_restart_and_an_invalid_crl_does_not_undo
 
 #[tokio::test]
 async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
-    let (node, other) = (
-        SecuredBroker::start("ssl.client.auth=required\nssl.crl.partial=true"),
-        new_authority("CN=other ca"),
-    );
+    let node = SecuredBroker::start("ssl.client.auth=required\nssl.crl.partial=true");
+    let other = new_authority("CN=other ca");
     let left = other
         .issue("CN=left", &[], Validity::days(1))
         .expect("issued");
@@ -347,10 +342,8 @@ async fn a_tool_refuses_a_revoked_broker() {
 
 #[test]
 fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
-    let (dir, authority) = (
-        tempfile::tempdir().expect("a directory"),
-        new_authority("CN=test ca"),
-    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let authority = new_authority("CN=test ca");
     let write =
         |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
     write("ca.pem", authority.certificate());
@@ -394,10 +387,8 @@ fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
 
 #[test]
 fn a_node_starts_if_peers_may_accept_its_certificate() {
-    let (own, others) = (
-        new_authority("CN=own ca"),
-        ["CN=second ca", "CN=third ca"].map(new_authority),
-    );
+    let own = new_authority("CN=own ca");
+    let others = ["CN=second ca", "CN=third ca"].map(new_authority);
     let in_cluster = "controller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0,3@127.0.0.1:0\nprocess.roles=broker,controller\nnode.id=1\n\
                       listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     let only_broker = "controller.quorum.voters=1@127.0.0.1:0\nprocess.roles=broker\nnode.id=4\nlisteners=BROKER://127.0.0.1:0";

@@ -36,10 +36,8 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
             json!({"access_token": token(1, "kafka", 3600)}).to_string(),
         )
     });
-    let (url, file) = (
-        format!("http://{}/token", web.address),
-        node.write("credential", "s3cret/file\n"),
-    );
+    let url = format!("http://{}/token", web.address);
+    let file = node.write("credential", "s3cret/file\n");
     let assertion = "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer&client_assertion";
     let stray = [
         ("OAUTH_CLIENT_ID", "other"),

@@ -128,7 +128,8 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
     let node = SecuredBroker::start(
         "ssl.client.auth=required\nssl.principal.mapping.rules=RULE:^CN=(.*),O=Example$/$1/L",
     );
-    let (subject, valid) = ("CN=Alice,O=Example", Validity::days(1));
+    let subject = "CN=Alice,O=Example";
+    let valid = Validity::days(1);
     node.refuses(
         "SSL",
         "",

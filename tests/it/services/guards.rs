@@ -20,7 +20,8 @@ const PORTS: [(&str, &str); 5] = [
 #[test]
 fn the_port_list_covers_every_http_server() {
     let mut folders = vec![std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("crates")];
-    let (mut servers, mut users) = (Vec::new(), 0);
+    let mut servers = Vec::new();
+    let mut users = 0;
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder)
             .unwrap()

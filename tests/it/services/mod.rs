@@ -39,7 +39,8 @@ impl Node {
 
     /// Starts a node through `command`, whose last word is the ottla executable.
     fn start_with_command(mut command: Command, with: &str, more: &[&str]) -> Node {
-        let (dir, metrics) = (tempfile::tempdir().expect("a directory"), free_address());
+        let dir = tempfile::tempdir().expect("a directory");
+        let metrics = free_address();
         let file = |name: &str| std::fs::File::create(dir.path().join(name)).expect("a file");
         command
             .args(["serve", "--listen", "127.0.0.1:0", "--with", with, "--data"])
@@ -125,12 +126,11 @@ impl Node {
 
     /// Sends `METHOD PATH [BODY]` and header lines without TLS. Returns status and raw response.
     fn ask(&self, name: &str, request: &str, headers: &[&str]) -> Option<(u16, String)> {
-        let (mut parts, address) = (request.splitn(3, ' '), self.address(name));
-        let (method, path, body) = (
-            parts.next()?,
-            parts.next()?,
-            parts.next().unwrap_or_default(),
-        );
+        let mut parts = request.splitn(3, ' ');
+        let address = self.address(name);
+        let method = parts.next()?;
+        let path = parts.next()?;
+        let body = parts.next().unwrap_or_default();
         let has = |name: &str| headers.iter().any(|line| line.starts_with(name));
         let usual = [
             format!("Host: {address}"),
@@ -145,7 +145,8 @@ impl Node {
             .chain(headers.iter().copied())
             .map(|line| format!("{line}\r\n"))
             .collect();
-        let (mut stream, mut response) = (TcpStream::connect(address).ok()?, String::new());
+        let mut stream = TcpStream::connect(address).ok()?;
+        let mut response = String::new();
         stream.set_read_timeout(Some(TIMEOUT)).ok()?;
         stream
             .write_all(

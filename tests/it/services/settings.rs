@@ -48,7 +48,8 @@ fn anonymous_status(command: &mut Command, path: &str) -> Result<u16, String> {
 
 #[test]
 fn authentication_settings_are_never_silently_ignored() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("users"), "ann=secret\n").expect("written");
     const FILE: &str = "authentication.password.file=users";
     for (words, prefix, java, path) in SERVERS {
@@ -74,10 +75,8 @@ fn authentication_settings_are_never_silently_ignored() {
                 path,
             )
         };
-        let (variable, nothing) = (
-            &*format!("{prefix}AUTHENTICATION_PASSWORD_FILE"),
-            ("UNUSED", ""),
-        );
+        let variable = &*format!("{prefix}AUTHENTICATION_PASSWORD_FILE");
+        let nothing = ("UNUSED", "");
         assert_eq!(
             run("", &[], (java, &format!("-Xmx1g -D{FILE}"))),
             Ok(401),
@@ -201,7 +200,8 @@ fn a_node_says_why_a_service_does_not_start() {
             "write sql.authentication.password.file",
         ),
     ] {
-        let (mut command, data) = (program("ottla"), tempfile::tempdir().expect("a directory"));
+        let mut command = program("ottla");
+        let data = tempfile::tempdir().expect("a directory");
         command
             .args(["serve", "--listen", "127.0.0.1:0", "--data"])
             .arg(data.path().join("data"))

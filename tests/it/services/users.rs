@@ -26,10 +26,8 @@ struct Team {
 impl Team {
     /// Runs the page until alice has been added.
     fn start() -> Team {
-        let (dir, addresses) = (
-            tempfile::tempdir().expect("a directory"),
-            PORTS.map(|_| free_address().to_string()),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let addresses = PORTS.map(|_| free_address().to_string());
         let mut page = concat!(
             include_str!("../../../docs/broker/one-node.md"),
             include_str!("../../../docs/broker/users.md")
@@ -70,10 +68,8 @@ impl Team {
     }
 
     fn shell(&self, script: &str) -> Command {
-        let (mut command, path) = (
-            Command::new("sh"),
-            format!("{}:/usr/bin:/bin", programs::directory().display()),
-        );
+        let mut command = Command::new("sh");
+        let path = format!("{}:/usr/bin:/bin", programs::directory().display());
         command
             .args(["-ec", script])
             .current_dir(&self.dir)

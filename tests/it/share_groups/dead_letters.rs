@@ -51,10 +51,8 @@ fn launch(dir: &Path, metrics: &str) -> Broker {
 
 impl Fixture {
     fn new(records: usize) -> Fixture {
-        let (dir, metrics) = (
-            tempfile::tempdir().expect("a directory"),
-            free_address().to_string(),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let metrics = free_address().to_string();
         let broker = launch(dir.path(), &metrics);
         let mut it = Fixture {
             connection: create_topic_and_group(&broker, records),

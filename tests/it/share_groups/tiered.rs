@@ -43,10 +43,8 @@ fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_le
     ] {
         set_group_config(&mut connection, name, value);
     }
-    let (mut member, mut acquired) = (
-        Member::join(tiered.node(1), "a"),
-        Vec::<(i64, i64, i16)>::new(),
-    );
+    let mut member = Member::join(tiered.node(1), "a");
+    let mut acquired = Vec::<(i64, i64, i16)>::new();
     while acquired.last().is_none_or(|(_, last, _)| *last < 39) {
         acquired.extend(member.fetch(100));
     }

@@ -88,10 +88,8 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
     let mut tests: BTreeSet<Module> = BTreeSet::new();
     let mut texts = BTreeMap::new();
     for file in files {
-        let (module, text) = (
-            module_of(file),
-            std::fs::read_to_string(file).expect("a readable file"),
-        );
+        let module = module_of(file);
+        let text = std::fs::read_to_string(file).expect("a readable file");
         for found in TEST_MODULE.captures_iter(&text) {
             tests.insert(match found.get(1) {
                 // A `#[path]` attribute is relative to the file's directory.
@@ -116,7 +114,8 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
 
 /// Returns a file's named imports and glob imports.
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
-    let (mut scope, mut globs) = (Scope::new(), Vec::new());
+    let mut scope = Scope::new();
+    let mut globs = Vec::new();
     static DECLARATION: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use [^;]+;").expect("valid"));
     for found in DECLARATION.find_iter(text) {
@@ -155,7 +154,9 @@ fn expand_use_tree(tree: &str) -> Vec<String> {
         return vec![tree.trim().to_owned()];
     };
     let inner = &rest[..rest.rfind('}').unwrap_or(rest.len())];
-    let (mut depth, mut start, mut parts) = (0, 0, Vec::new());
+    let mut depth = 0;
+    let mut start = 0;
+    let mut parts = Vec::new();
     for (at, letter) in inner.char_indices() {
         match letter {
             '{' => depth += 1,
@@ -273,7 +274,8 @@ fn strongly_connected<'a>(
 ) -> Vec<BTreeSet<&'a Module>> {
     // The graph is small, so a naive mutual reachability check is fast enough.
     let reaches = |from: &'a Module| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![from];
         while let Some(module) = next.pop() {
             next.extend(
                 edges[module]

@@ -94,7 +94,8 @@ fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut pages = files_below(&root().join("docs"), "md");
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
-    let (mut checked, mut broken) = (0, Vec::new());
+    let mut checked = 0;
+    let mut broken = Vec::new();
     let mut anchors_by_file = BTreeMap::<PathBuf, BTreeSet<String>>::new();
     for page in pages {
         for (file, anchor) in links(&page) {

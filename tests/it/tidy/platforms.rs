@@ -118,10 +118,8 @@ fn assert_only_listed(
     is_found: impl Fn(&str) -> bool,
     advice: &str,
 ) {
-    let (mut unused, mut unlisted) = (
-        BTreeSet::from_iter(list.iter().map(|(place, _)| *place)),
-        Vec::new(),
-    );
+    let mut unused = BTreeSet::from_iter(list.iter().map(|(place, _)| *place));
+    let mut unlisted = Vec::new();
     for file in folders
         .iter()
         .flat_map(|folder| files_below(&root().join(folder), "rs"))

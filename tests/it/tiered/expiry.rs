@@ -264,10 +264,8 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
         ],
     );
     tiered.start_node(1);
-    let (path, moved) = (
-        tiered.dir.path().join("plan.json"),
-        format!(r#"{{"topic":"t","partition":0,"replicas":[1],"log_dirs":[{other:?}]}}"#),
-    );
+    let path = tiered.dir.path().join("plan.json");
+    let moved = format!(r#"{{"topic":"t","partition":0,"replicas":[1],"log_dirs":[{other:?}]}}"#);
     std::fs::write(&path, format!(r#"{{"version":1,"partitions":[{moved}]}}"#)).expect("written");
     tiered.tool(&format!(
         "kafka-reassign-partitions --execute --reassignment-json-file {}",

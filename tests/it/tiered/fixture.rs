@@ -76,7 +76,8 @@ impl TieredCluster {
             processes: (0..=brokers).map(|_| None).collect(),
             dir: tempfile::tempdir().expect("a directory"),
         };
-        let (first, controller) = (usize::from(brokers == 1), free_address());
+        let first = usize::from(brokers == 1);
+        let controller = free_address();
         for id in first..=brokers {
             let (roles, listeners) = match (id, brokers) {
                 (0, _) => ("controller", format!("CONTROLLER://{controller}")),
@@ -324,9 +325,11 @@ impl TieredCluster {
 
     /// Returns the numbers at these offsets of partition 0, retrying like a consumer.
     pub(crate) fn read(&self, topic: &str, offsets: Range<i64>) -> Vec<i64> {
-        let (mut numbers, mut next) = (Vec::new(), offsets.start);
+        let mut numbers = Vec::new();
+        let mut next = offsets.start;
         wait_until(format!("{offsets:?} of {topic} are read"), || {
-            let (data, from) = (self.leader(topic).fetch(topic, 0, next), next);
+            let data = self.leader(topic).fetch(topic, 0, next);
+            let from = next;
             assert_ne!(
                 ErrorCode::from_code(data.error_code),
                 ErrorCode::OffsetOutOfRange,

@@ -25,8 +25,10 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn start(settings: &[(&str, &str)]) -> Node {
         let metrics = free_address();
-        let (name, metrics) = (format!("store{}", metrics.port()), metrics.to_string());
-        let (store, url) = (Memory::named(&name), format!("memory://{name}"));
+        let name = format!("store{}", metrics.port());
+        let metrics = metrics.to_string();
+        let store = Memory::named(&name);
+        let url = format!("memory://{name}");
         let own = [
             ("remote.log.storage.system.enable", "true"),
             ("rsm.config.storage.url", url.as_str()),

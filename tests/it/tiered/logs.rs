@@ -95,13 +95,11 @@ impl Disks {
     }
 
     fn start(&self) -> (LogDirs, Arc<Log>) {
-        let (dirs, config) = (
-            self.load(),
-            LogConfig {
-                retention_bytes: 1,
-                ..LogConfig::default()
-            },
-        );
+        let dirs = self.load();
+        let config = LogConfig {
+            retention_bytes: 1,
+            ..LogConfig::default()
+        };
         let log = dirs
             .create(&name(), Uuid::from_u128(1 << 100), None, Arc::new(config))
             .expect("created");

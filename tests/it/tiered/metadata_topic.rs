@@ -31,7 +31,8 @@ fn a_segment_takes_less_than_150_bytes() {
         let mut list = SegmentList::default();
         let held = allocation_counter::measure(|| {
             for offset in 0..count {
-                let (id, leader_epochs) = (Uuid::from_u128(offset as u128), vec![(0, offset)]);
+                let id = Uuid::from_u128(offset as u128);
+                let leader_epochs = vec![(0, offset)];
                 let segment = SegmentMetadata {
                     id,
                     start_offset: offset,
@@ -207,13 +208,11 @@ fn a_repartitioned_topic_is_rebuilt() {
 #[test]
 fn empty_metadata_and_an_empty_store_do_not_move_the_log_start() {
     let tiered = start_unprotected();
-    let (folder, aside) = (
-        tiered.objects("t")[0]
-            .parent()
-            .expect("a folder")
-            .to_owned(),
-        tiered.dir.path().join("aside"),
-    );
+    let folder = tiered.objects("t")[0]
+        .parent()
+        .expect("a folder")
+        .to_owned();
+    let aside = tiered.dir.path().join("aside");
     std::fs::rename(&folder, &aside).expect("moved");
     tiered.tool(&format!("kafka-topics --delete --topic {METADATA_TOPIC}"));
     tiered.await_log(1, "lacks the offsets 0 to 29 of t-0");

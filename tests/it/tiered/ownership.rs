@@ -125,10 +125,8 @@ fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
         &["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT,CONTROLLER:PLAINTEXT"],
     );
     tiered.fill("t", "1");
-    let (properties, first) = (
-        std::fs::read_to_string(tiered.properties(1)).expect("read"),
-        tiered.bootstrap(),
-    );
+    let properties = std::fs::read_to_string(tiered.properties(1)).expect("read");
+    let first = tiered.bootstrap();
     let listeners = properties
         .lines()
         .find(|line| line.starts_with("listeners="))
@@ -173,10 +171,8 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
                 .matches("broker places")
                 .count()
         };
-        let (before, moved) = (
-            places(&tiered),
-            tiered.dir.path().join(format!("moved-{id}")),
-        );
+        let before = places(&tiered);
+        let moved = tiered.dir.path().join(format!("moved-{id}"));
         std::fs::rename(tiered.data(id), &moved).expect("renamed");
         std::os::unix::fs::symlink(&moved, tiered.data(id)).expect("linked");
         tiered.start_node(id);

@@ -54,11 +54,9 @@ fn one_record(timestamp: i64, key: &str) -> Bytes {
 /// Returns the offset and checksum of each whole batch, and whether a consumer drops it as aborted.
 fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
     assert_eq!(ErrorCode::from_code(data.error_code), ErrorCode::None);
-    let (mut aborted, mut aborting, mut found) = (
-        data.aborted_transactions.clone().unwrap_or_default(),
-        BTreeSet::new(),
-        Vec::new(),
-    );
+    let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
+    let mut aborting = BTreeSet::new();
+    let mut found = Vec::new();
     for batch in Batches::new(&bytes_of(data)).map_while(Result::ok) {
         let header = batch.header();
         aborting.extend(
@@ -80,7 +78,8 @@ fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
 
 /// Asserts that all fetches return the same after `offload`. Returns the aborted batch count.
 fn assert_reads_unchanged(node: &Node, offload: impl FnOnce()) -> usize {
-    let (mut connection, end) = (node.connect(), node.list(0, -1, 0).expect("an end").0);
+    let mut connection = node.connect();
+    let end = node.list(0, -1, 0).expect("an end").0;
     let mut read_all = || {
         let mut all = Vec::new();
         for (max_bytes, isolation_level) in [
@@ -129,13 +128,11 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
     let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS]);
     node.create(1);
     let [mut a, mut b, mut c] = [(); 3].map(|()| node.connect());
-    let (mut long, mut short) = (
-        Producer::new(&mut a, "long", true),
-        [
-            Producer::new(&mut b, "b", true),
-            Producer::new(&mut c, "c", true),
-        ],
-    );
+    let mut long = Producer::new(&mut a, "long", true);
+    let mut short = [
+        Producer::new(&mut b, "b", true),
+        Producer::new(&mut c, "c", true),
+    ];
     let mut random = Random::new(17801);
     for number in 0..80 {
         if number >= 40 && number % 10 == 0 {
@@ -360,11 +357,14 @@ fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
         "message.timestamp.after.max.ms={0},segment.ms={0}",
         i64::MAX
     ));
-    let (mut connection, mut random) = (node.connect(), Random::new(3));
+    let mut connection = node.connect();
+    let mut random = Random::new(3);
     let mut times: Vec<i64> = (0..45)
         .map(|number| 1000 + number * 10 + (random.next_u64() % 200) as i64)
         .collect();
-    (times[32], times[33], times[37]) = (FUTURE_MS, FUTURE_MS, 5000);
+    times[32] = FUTURE_MS;
+    times[33] = FUTURE_MS;
+    times[37] = 5000;
     times.iter().for_each(|time| {
         assert_eq!(
             connection
@@ -551,10 +551,8 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
 
 #[test]
 fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers() {
-    let (node, gets) = (
-        Node::start_with_records(1, &[SHORT_FETCH_WAIT]),
-        Arc::new(Mutex::new(BTreeMap::<String, u32>::new())),
-    );
+    let node = Node::start_with_records(1, &[SHORT_FETCH_WAIT]);
+    let gets = Arc::new(Mutex::new(BTreeMap::<String, u32>::new()));
     let counted = Arc::clone(&gets);
     node.store.set_faults(move |operation, key| {
         (operation == Operation::Get && key.starts_with("t-")).then(|| {
@@ -653,7 +651,9 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
     let node = Node::start_with_records(4, &[SHORT_FETCH_WAIT]);
     node.inject_fault(Operation::Get, "/0/", HANG);
     // Partition 1 keeps fetching the same local offset, so it can always fill the response.
-    let (mut connection, mut offsets, mut session) = (node.connect(), [0, 30, 0, 0], (0, 0));
+    let mut connection = node.connect();
+    let mut offsets = [0, 30, 0, 0];
+    let mut session = (0, 0);
     wait_until("the remote partitions are read", || {
         let response = connection.call(
             &FetchRequest {
@@ -686,7 +686,8 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
 fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget() {
     const MEMORY: &str = "ottla_remote_fetch_memory_bytes";
     let node = Node::start(&[LONG_FETCH_WAIT]);
-    let (mut connection, large) = (node.connect(), batch(&[&"x".repeat(100_000)]));
+    let mut connection = node.connect();
+    let large = batch(&[&"x".repeat(100_000)]);
     connection.create_topic_with(
         "t",
         1,
@@ -696,7 +697,8 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
     node.offload(0..1, 100);
     let mut stuck = Vec::new();
     for offset in 0..20 {
-        let (mut consumer, mut request) = (node.connect(), fetch_all(&[offset], 50 << 20));
+        let mut consumer = node.connect();
+        let mut request = fetch_all(&[offset], 50 << 20);
         request.topics[0].partitions[0].partition_max_bytes = 50 << 20;
         consumer.send(&request, 12);
         stuck.push(consumer);

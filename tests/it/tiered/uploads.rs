@@ -91,7 +91,8 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
 
 #[test]
 fn a_new_leader_runs_its_predecessors_pending_orphan_cleanup() {
-    let (store, (_dir, data)) = (Memory::named("unswept"), data_dir());
+    let store = Memory::named("unswept");
+    let (_dir, data) = data_dir();
     let dirs = ("log.dirs", data.to_str().expect("text"));
     let (node, mut broker) = start("unswept", &[dirs]);
     broker.create_topic_with(
@@ -126,7 +127,8 @@ fn a_new_leader_runs_its_predecessors_pending_orphan_cleanup() {
 
 #[test]
 fn an_idle_partition_causes_no_request_not_even_at_a_start() {
-    let (store, (_dir, data)) = (Memory::named("idle"), data_dir());
+    let store = Memory::named("idle");
+    let (_dir, data) = data_dir();
     let settings = [("log.dirs", data.to_str().expect("text"))];
     let (node, mut broker) = start("idle", &settings);
     broker.create_topic_with(

@@ -49,10 +49,8 @@ fn topic_metric(node: &Node, name: &str) -> f64 {
 
 #[test]
 fn failed_uploads_are_reported_with_their_cause_until_they_recover() {
-    let (node, segment_bytes) = (
-        Node::start_with_records(1, &[]),
-        10.0 * batch(&[&value(0)]).len() as f64,
-    );
+    let node = Node::start_with_records(1, &[]);
+    let segment_bytes = 10.0 * batch(&[&value(0)]).len() as f64;
     wait_until("three segments are counted", || {
         topic_metric(&node, "logmetadatacount") == 3.0
     });

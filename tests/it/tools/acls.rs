@@ -39,7 +39,9 @@ async fn broker() -> FakeBroker {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let kept: Arc<Mutex<Vec<Binding>>> = Arc::default();
-    let (described, created, deleted) = (Arc::clone(&kept), Arc::clone(&kept), kept);
+    let described = Arc::clone(&kept);
+    let created = Arc::clone(&kept);
+    let deleted = kept;
     bound
         .versions(ApiKey::ApiVersions, 0, 4)
         .on::<MetadataRequest>(move |request, _| {
@@ -47,10 +49,8 @@ async fn broker() -> FakeBroker {
         })
         .on::<DescribeAclsRequest>(move |it, _| {
             let kept = described.lock().expect("unharmed");
-            let (resource, entry) = (
-                (it.resource_type_filter, &it.resource_name_filter),
-                (&it.principal_filter, it.operation),
-            );
+            let resource = (it.resource_type_filter, &it.resource_name_filter);
+            let entry = (&it.principal_filter, it.operation);
             let resources = kept
                 .iter()
                 .filter(|binding| filter_matches(resource, entry, binding))
@@ -96,10 +96,8 @@ async fn broker() -> FakeBroker {
         .on::<DeleteAclsRequest>(move |request, _| {
             let mut kept = deleted.lock().expect("unharmed");
             let filter_results = request.filters.iter().map(|it| {
-                let (resource, entry) = (
-                    (it.resource_type_filter, &it.resource_name_filter),
-                    (&it.principal_filter, it.operation),
-                );
+                let resource = (it.resource_type_filter, &it.resource_name_filter);
+                let entry = (&it.principal_filter, it.operation);
                 let matching_acls = kept
                     .extract_if(.., |binding| filter_matches(resource, entry, binding))
                     .collect();

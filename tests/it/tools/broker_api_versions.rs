@@ -21,7 +21,8 @@ async fn each_api_is_listed_with_its_versions() {
     assert!(text.ends_with("]\n)\n"), "{text}");
     let json = call(&format!("{line} --output json")).output().await.stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
-    let (metadata, lines) = (&json[0]["apis"][3], text.lines().count());
+    let metadata = &json[0]["apis"][3];
+    let lines = text.lines().count();
     assert_eq!(
         (metadata["name"].as_str(), metadata["maxVersion"].as_i64()),
         (Some("Metadata"), Some(13))

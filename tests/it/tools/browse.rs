@@ -42,10 +42,8 @@ async fn orders(broker: &Broker, count: i64) {
         .connect()
         .create_topic_with("orders", 4, UNLIMITED_RETENTION);
     let order = |n: i64| {
-        let (partition, value) = (
-            [0, 1, 0, 2, 0, 0, 1][n as usize % 7],
-            json!({"n": n, "item": if n % 100 == 42 { "Tea" } else { "milk" }}),
-        );
+        let partition = [0, 1, 0, 2, 0, 0, 1][n as usize % 7];
+        let value = json!({"n": n, "item": if n % 100 == 42 { "Tea" } else { "milk" }});
         json!({"partition": partition, "timestamp": NEW_YEAR + n * 1000, "key": format!("k{n}"), "value": value})
     };
     write(broker, "orders", (0..count).map(order)).await;

@@ -65,10 +65,8 @@ async fn a_second_run_renews_and_adds_and_old_copies_still_work() {
         .expect("a directory");
     let file = |name: &str| dir.path().join(name);
     certificates(dir.path(), ". --host kafka-1 --user alice --days 1").await;
-    let (before, node) = (
-        contents(dir.path()),
-        settings(&file("server/server.properties")).of_listener("SSL"),
-    );
+    let before = contents(dir.path());
+    let node = settings(&file("server/server.properties")).of_listener("SSL");
     let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
     let copy = settings(&file("users/alice/client-mtls.properties"));
 
@@ -239,17 +237,13 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
         .remove("issued")
         .expect("a ledger");
     fs::write(state, json.to_string()).expect("written");
-    let (first, bob, password) = (
-        of("alice"),
-        of("bob"),
-        fs::read(dir.path().join("users/admin/client.properties")).expect("readable"),
-    );
+    let first = of("alice");
+    let bob = of("bob");
+    let password = fs::read(dir.path().join("users/admin/client.properties")).expect("readable");
     certificates(dir.path(), ".").await;
-    let (second, admin, node) = (
-        of("alice"),
-        of("admin"),
-        settings(&dir.path().join("server/server.properties")).of_listener("SSL"),
-    );
+    let second = of("alice");
+    let admin = of("admin");
+    let node = settings(&dir.path().join("server/server.properties")).of_listener("SSL");
     let listener = ServerTls::new(&node, SecurityProtocol::Ssl).expect("usable");
 
     let before = contents(dir.path());

@@ -148,10 +148,8 @@ async fn a_flipped_bit_is_found_with_its_place_and_what_a_repair_would_lose() {
     let (_dir, data) = stopped_broker_dir();
     let log = data.join("t-0/00000000000000000000.log");
     let positions = positions(&fs::read(&log).expect("readable"));
-    let (third, size) = (
-        positions[3],
-        fs::metadata(&log).expect("there").len() as usize,
-    );
+    let third = positions[3];
+    let size = fs::metadata(&log).expect("there").len() as usize;
     damage(&log, |content| content[third + 65] ^= 4);
     let before = contents(&data);
     let (said, is_well) = check(&data, "").await;
@@ -440,10 +438,8 @@ async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
     let (_dir, data) = stopped_broker_dir();
     let segment = data.join(format!("t-0/{:020}.log", 0));
     let whole = fs::read(&segment).expect("readable");
-    let (name, clock) = (
-        ottla::common::topic_partition::TopicPartition::new("t", 0),
-        ottla::common::clock::SystemClock::shared(),
-    );
+    let name = ottla::common::topic_partition::TopicPartition::new("t", 0);
+    let clock = ottla::common::clock::SystemClock::shared();
     let log = Log::open(LogOptions::new(
         data.join("t-0"),
         name,

@@ -315,7 +315,8 @@ async fn flags_and_operands_complete_to_names_of_the_right_kind() {
 
 #[tokio::test]
 async fn browse_and_copy_get_the_names_of_the_cluster_that_they_belong_to() {
-    let (user, other) = (User::new().await, Broker::start());
+    let user = User::new().await;
+    let other = Broker::start();
     other.connect().create_topic("archive", 1);
     let to = format!("--to-bootstrap-server {}", other.address);
     user.expect(&[

@@ -56,7 +56,8 @@ async fn the_suggested_mapping_works_as_printed() {
 
 #[tokio::test]
 async fn a_broker_that_is_down_gets_no_diagnosis() {
-    let (bound, balancer) = (FakeBrokerBuilder::new().await, Proxy::start().await);
+    let bound = FakeBrokerBuilder::new().await;
+    let balancer = Proxy::start().await;
     // The first broker is the controller.
     let brokers = [(1, closed_port().await), (2, bound.port())];
     let healthy = bound
@@ -98,14 +99,13 @@ async fn each_of_several_brokers_needs_its_own_mapping() {
 
 #[tokio::test]
 async fn clusters_with_the_same_advertised_address_stay_apart() {
-    let (home, advertised) = (tempfile::tempdir().expect("a directory"), free_address());
+    let home = tempfile::tempdir().expect("a directory");
+    let advertised = free_address();
     let run = |line: &str| with_profiles(home.path(), line);
-    let ((_prod, prod), (_dev, dev)) =
-        (start_advertising(advertised), start_advertising(advertised));
-    let (to_prod, to_dev) = (
-        format!("connect-to {advertised}={prod}"),
-        format!("connect-to {advertised}={dev}"),
-    );
+    let (_prod, prod) = start_advertising(advertised);
+    let (_dev, dev) = start_advertising(advertised);
+    let to_prod = format!("connect-to {advertised}={prod}");
+    let to_dev = format!("connect-to {advertised}={dev}");
     run_ok(run(&format!("ottla produce t --create -b {prod} --{to_prod}")).input(b"one\n")).await;
     let copy = format!("ottla copy t -b {prod} --{to_prod} --to-bootstrap-server {dev}");
     assert_fails(
@@ -154,13 +154,11 @@ async fn tls_verifies_the_advertised_name() {
         "--listen",
         "127.0.0.1:0",
     ]));
-    let (actual, file) = (
-        broker.address,
-        broker
-            .process
-            .word_after("--command-config ")
-            .expect("a file"),
-    );
+    let actual = broker.address;
+    let file = broker
+        .process
+        .word_after("--command-config ")
+        .expect("a file");
     let list = |flags: String| call(&format!("ottla topics --command-config {file} {flags}"));
     let closed = free_address();
     run_ok(list(format!("-b {closed} --connect-to {closed}={actual}"))).await;

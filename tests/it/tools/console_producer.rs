@@ -60,7 +60,8 @@ fn log(broker: &Broker, topic: &str, partition: i32) -> Vec<String> {
                     )
                 })
                 .collect();
-            let (key, value) = (text(record.key.as_deref()), text(record.value.as_deref()));
+            let key = text(record.key.as_deref());
+            let value = text(record.value.as_deref());
             records.push(format!(
                 "{} [{}] {key} {value}",
                 record.offset,

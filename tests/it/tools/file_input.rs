@@ -43,7 +43,8 @@ fn assert_ends(text: &str, start: &str, end: &str) {
 
 #[tokio::test]
 async fn each_file_is_one_record_and_all_are_checked_first() {
-    let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a folder");
     for (name, bytes) in [
         ("a", &b"{\n \"id\": 7\n}\n"[..]),
         ("b", b"\xff\xfe\0\r\n"),
@@ -369,7 +370,8 @@ async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
 
 #[tokio::test]
 async fn a_schema_gives_csv_cells_their_types() {
-    let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a folder");
     let avro = r#"{"type":"record","name":"R","fields":[{"name":"s","type":"string"},{"name":"n","type":["null","int"]},{"name":"b","type":"boolean"}]}"#;
     let json = r#"{"type":"object","properties":{"s":{"type":"string"},"n":{"type":["null","integer"]},"b":{"type":"boolean"}}}"#;
     for (name, schema) in [("r.avsc", avro), ("r.json", json)] {
@@ -392,7 +394,8 @@ async fn a_schema_gives_csv_cells_their_types() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_terminal_gets_progress_and_then_a_summary() {
-    let (broker, folder) = (Broker::start(), tempfile::tempdir().expect("a folder"));
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a folder");
     let script = r#"for i in $(seq 600); do [ -e stop ] && break; seq 2000; sleep .1; done | "$0" produce t --create -b "$1""#;
     let mut shell = std::process::Command::new("sh");
     shell

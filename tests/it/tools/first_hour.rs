@@ -94,10 +94,8 @@ impl User {
             .into_iter()
             .find(|command| command.starts_with("export PATH="))
             .expect("the README sets PATH");
-        let (path, script) = (
-            std::env::var("PATH").expect("a PATH"),
-            format!("{export}\n{script}"),
-        );
+        let path = std::env::var("PATH").expect("a PATH");
+        let script = format!("{export}\n{script}");
         let mut shell = Command::new("bash");
         shell
             .args(["-c", &script])
@@ -157,7 +155,8 @@ impl User {
 
 /// Runs the examples of a page in their order. The first one starts the broker.
 async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
-    let (mut user, examples) = (User::new(), examples(page));
+    let mut user = User::new();
+    let examples = examples(page);
     let ((serve, shown), commands) = examples.split_first().expect("examples");
     let listen = if has_default_ports {
         ""
@@ -311,10 +310,8 @@ async fn on_a_terminal_the_tour_ends_with_the_console() {
         .expect("a pattern")
         .captures(&shown)
         .expect("a link");
-    let (mut console, mut page) = (
-        std::net::TcpStream::connect(&link[1]).expect("the console listens"),
-        String::new(),
-    );
+    let mut console = std::net::TcpStream::connect(&link[1]).expect("the console listens");
+    let mut page = String::new();
     console
         .set_read_timeout(Some(Duration::from_secs(60)))
         .expect("a limit");
@@ -353,7 +350,8 @@ async fn a_second_broker_on_the_same_data_says_what_to_do() {
 
 #[tokio::test]
 async fn the_hint_for_brokers_is_a_command_that_lists_them() {
-    let (broker, said) = (Broker::start(), call("ottla brokers").transcript().await);
+    let broker = Broker::start();
+    let said = call("ottla brokers").transcript().await;
     let hint = said
         .split("did you mean '")
         .nth(1)
@@ -372,7 +370,8 @@ async fn the_hint_for_brokers_is_a_command_that_lists_them() {
 
 #[tokio::test]
 async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
-    let (broker, hint) = (Broker::start(), "--schema-registry URL prints it as JSON");
+    let broker = Broker::start();
+    let hint = "--schema-registry URL prints it as JSON";
     run_ok(
         call_at(&broker, "ottla produce users|--create")
             .input(b"\0\0\0\0\x01\x06Ada\n\0\0\0\0\x01\x06Bob\n"),
@@ -536,7 +535,8 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
     stop(server).await;
 
     // Another cluster's registry maps the same id to a different schema.
-    let (other, user) = (User::new(), User::new());
+    let other = User::new();
+    let user = User::new();
     let _other = other
         .serves(
             "ottla serve --listen localhost:0 --with schema-registry=8081",

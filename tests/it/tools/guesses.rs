@@ -202,7 +202,8 @@ async fn mutating_commands_treat_names_literally() {
 
 #[tokio::test]
 async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     broker.connect().create_topic("t", 2);
     run_ok(call_at(&broker, "kafka-console-producer --topic t --partition 0").input(b"a\nb\nc\n"))
         .await;
@@ -286,7 +287,8 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
 
 #[tokio::test]
 async fn every_json_file_is_read_by_the_same_rules() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     produce(&broker, "orders", "a\n").await;
     let with =
         |line: &str, text: &str| call_at(&broker, &format!("{line}|{}", file(dir.path(), text)));

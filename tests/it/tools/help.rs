@@ -180,12 +180,11 @@ async fn man_pages_have_a_description_and_the_real_exit_code_for_invalid_argumen
 #[tokio::test]
 #[ignore = "slow"]
 async fn man_page_examples_parse() {
-    let (pages, word) = (
-        man_pages().await,
-        Regex::new(r#"(?:'[^']*'|"[^"]*"|\S)+"#).expect("a pattern"),
-    );
+    let pages = man_pages().await;
+    let word = Regex::new(r#"(?:'[^']*'|"[^"]*"|\S)+"#).expect("a pattern");
     for (program, page) in &pages {
-        let (examples, mut parsed) = (section(page, "EXAMPLES").replace("\\\n", ""), 0);
+        let examples = section(page, "EXAMPLES").replace("\\\n", "");
+        let mut parsed = 0;
         for example in examples.lines().filter(|line| line.starts_with("  ")) {
             let words: Vec<&str> = word.find_iter(example).map(|word| word.as_str()).collect();
             for command in words

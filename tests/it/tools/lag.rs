@@ -54,7 +54,8 @@ async fn start_with_lagging_group() -> (Broker, Admin) {
 /// Joins a group as its only member, which has these partitions of a topic and commits nothing.
 fn join(broker: &Broker, group: &str, topic: &str, partitions: &[i32]) {
     let name = [&(topic.len() as i16).to_be_bytes(), topic.as_bytes()].concat();
-    let (one_topic, no_user_data) = (b"\0\0\0\0\0\x01".as_slice(), [0xff; 4].as_slice());
+    let one_topic = b"\0\0\0\0\0\x01".as_slice();
+    let no_user_data = [0xff; 4].as_slice();
     let numbers: Vec<u8> = [partitions.len() as i32]
         .iter()
         .chain(partitions)
@@ -331,10 +332,8 @@ async fn the_last_commit_of_a_group_without_members_is_found() {
 
 #[tokio::test]
 async fn a_reset_shows_the_old_offsets_and_prints_a_command_that_undoes_it() {
-    let ((broker, admin), folder) = (
-        start_with_lagging_group().await,
-        tempfile::tempdir().expect("a folder"),
-    );
+    let (broker, admin) = start_with_lagging_group().await;
+    let folder = tempfile::tempdir().expect("a folder");
     let odd = "-it's $a, \"b\"";
     commit(&admin, odd, "t", 4).await;
     let short = format!("ottla groups|reset|--group={odd}");

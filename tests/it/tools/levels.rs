@@ -30,7 +30,8 @@ async fn levels(broker: &Broker) -> [i64; 2] {
 
 /// Returns a folder with the `server.properties` of a node, and the address of its controller.
 fn write_node_config(more: &str) -> (tempfile::TempDir, SocketAddr) {
-    let (dir, controller) = (tempfile::tempdir().expect("a directory"), free_address());
+    let dir = tempfile::tempdir().expect("a directory");
+    let controller = free_address();
     let text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\nlog.dirs=data\n\
          listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n{more}"

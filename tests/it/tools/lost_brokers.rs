@@ -75,7 +75,8 @@ async fn a_retried_error_is_reported_once_and_again_at_ctrl_c() {
         .spawn()
         .expect("it starts");
     let mut notices = BufReader::new(tool.stderr.take().expect("piped"));
-    let (mut first, mut rest) = (String::new(), String::new());
+    let mut first = String::new();
+    let mut rest = String::new();
     notices.read_line(&mut first).await.expect("text");
     assert!(
         first.contains("registry") && first.ends_with("; trying again\n"),

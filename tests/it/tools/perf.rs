@@ -134,10 +134,8 @@ async fn keys_come_from_a_range_and_a_seed_repeats_a_run() {
         ["0 0", "1 1", "2 2", "0 3"]
     );
     let random = "--record-size 5 --key-distribution random --random-seed";
-    let (first, other) = (
-        sent("b", &format!("{random} 7")).await,
-        sent("c", &format!("{random} -8")).await,
-    );
+    let first = sent("b", &format!("{random} 7")).await;
+    let other = sent("c", &format!("{random} -8")).await;
     assert_eq!(first, sent("d", &format!("{random} 7")).await);
     let keys = |records: &[String]| {
         records

@@ -27,7 +27,8 @@ async fn run(home: &Path, broker: &Broker, line: &str) -> String {
 #[tokio::test]
 async fn a_profile_selects_a_cluster_by_name() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, broker) = (home.path(), Broker::start());
+    let home = home.path();
+    let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let created = run(
         home,
@@ -115,7 +116,8 @@ async fn a_profile_selects_a_cluster_by_name() {
 #[tokio::test]
 async fn a_profile_keeps_a_schema_registry_and_hides_its_login() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, broker) = (home.path(), Broker::start());
+    let home = home.path();
+    let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     std::fs::write(home.join("password"), "hunter2\r\n").expect("a file");
     let login = format!(
@@ -161,7 +163,8 @@ async fn a_profile_keeps_a_schema_registry_and_hides_its_login() {
 #[tokio::test]
 async fn a_properties_file_may_be_a_profile() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, broker) = (home.path(), Broker::start());
+    let home = home.path();
+    let broker = Broker::start();
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={}\n", broker.address)).expect("a file");
     run(
@@ -198,7 +201,8 @@ async fn a_properties_file_may_be_a_profile() {
 #[tokio::test]
 async fn every_tool_enforces_profile_restrictions() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, broker) = (home.path(), Broker::start());
+    let home = home.path();
+    let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     run(
         home,
@@ -282,10 +286,13 @@ fn call_with_home(home: &Path, line: &str) -> Call {
 #[tokio::test]
 async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
+    let home = home.path();
+    let prod = Broker::start();
+    let test = Broker::start();
     prod.connect().create_topic("of-prod", 1);
     test.connect().create_topic("of-test", 1);
-    let (at_prod, at_test) = (prod.address.to_string(), test.address.to_string());
+    let at_prod = prod.address.to_string();
+    let at_test = test.address.to_string();
     run_ok(call_with_home(
         home,
         &format!("ottla profile create test --bootstrap-server {at_test}"),
@@ -329,10 +336,8 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     .await;
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
-    let (by_flag, by_file) = (
-        format!("--bootstrap-server {at_test}"),
-        format!("--command-config {}", file.display()),
-    );
+    let by_flag = format!("--bootstrap-server {at_test}");
+    let by_file = format!("--command-config {}", file.display());
     for address in [&by_flag, &by_file] {
         // With both a profile and an address, the profile's credentials are used, and fail here.
         let said = call_with_home(
@@ -363,13 +368,16 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
 #[ignore = "slow"]
 async fn a_guard_holds_however_the_address_is_given() {
     let home = tempfile::tempdir().expect("a directory");
-    let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
+    let home = home.path();
+    let prod = Broker::start();
+    let test = Broker::start();
     prod.connect().create_topic("t", 1);
     // The profile connects through a forwarded port that the cluster does not advertise.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
         .expect("a port");
-    let (front, behind) = (listener.local_addr().expect("an address"), prod.address);
+    let front = listener.local_addr().expect("an address");
+    let behind = prod.address;
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut broker = tokio::net::TcpStream::connect(behind)
@@ -461,7 +469,8 @@ async fn clusters_with_the_images_default_id_are_not_confused() {
     let home = home.path();
     let mut brokers = Vec::new();
     for name in ["staging", "development"] {
-        let (data, file) = (home.join(name), home.join("server.properties"));
+        let data = home.join(name);
+        let file = home.join("server.properties");
         let properties = "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
                           listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n\
                           controller.quorum.bootstrap.servers=localhost:9093";
@@ -477,7 +486,8 @@ async fn clusters_with_the_images_default_id_are_not_confused() {
         .await;
         brokers.push(Broker::start_in(&data));
     }
-    let (staging, development) = (brokers[0].address, brokers[1].address);
+    let staging = brokers[0].address;
+    let development = brokers[1].address;
     run_ok(call_with_home(
         home,
         &format!("ottla profile create staging --bootstrap-server {staging} --read-only"),

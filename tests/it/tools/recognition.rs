@@ -110,10 +110,8 @@ async fn an_error_names_kafkas_exception() {
 async fn an_error_line_does_not_repeat_its_cause() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let (reason, class) = (
-        "Topic 't' already exists.",
-        "org.apache.kafka.common.errors.TopicExistsException",
-    );
+    let reason = "Topic 't' already exists.";
+    let class = "org.apache.kafka.common.errors.TopicExistsException";
     for (compat, expected) in [
         ("", format!("kafka-topics: {reason} ({class})\n")),
         ("4.3", format!("{reason}\nCaused by: {class}: {reason}\n")),
@@ -283,7 +281,8 @@ mod processes {
     #[tokio::test]
     #[ignore = "slow"]
     async fn a_server_shows_its_class_and_logs_kafkas_lines() {
-        let (broker, other) = (Broker::start(), Broker::start());
+        let broker = Broker::start();
+        let other = Broker::start();
         let service = format!(
             "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\n",
             broker.address

@@ -77,10 +77,8 @@ impl Screen {
             bytes: Vec::new(),
             is_closed: false,
         });
-        let (mut output, sender) = (
-            terminal.try_clone().expect("another descriptor"),
-            shown.clone(),
-        );
+        let mut output = terminal.try_clone().expect("another descriptor");
+        let sender = shown.clone();
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
             // On Linux, reading a closed pseudo-terminal returns an error instead of EOF.

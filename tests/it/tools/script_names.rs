@@ -93,7 +93,8 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS",
     ];
-    let (dir, broker) = (links().await, Broker::with_properties(&acls));
+    let dir = links().await;
+    let broker = Broker::with_properties(&acls);
     fs::create_dir(dir.path().join("old"))
         .and_then(|()| {
             symlink(
@@ -165,7 +166,8 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
 
 #[tokio::test]
 async fn profiles_still_guard_their_clusters() {
-    let (dir, broker) = (links().await, Broker::start());
+    let dir = links().await;
+    let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     for (guard, part) in [("--read-only", "is read-only"), ("--ask-first", "[y/N]")] {
         let create = call(&format!(
@@ -190,7 +192,8 @@ async fn profiles_still_guard_their_clusters() {
 
 #[tokio::test]
 async fn a_signal_reaches_the_tool() {
-    let (dir, broker) = (links().await, Broker::start());
+    let dir = links().await;
+    let broker = Broker::start();
     produce(&broker, "t", "one\n").await;
     let mut consumer = in_dir(
         dir.path(),

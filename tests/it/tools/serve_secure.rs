@@ -82,8 +82,8 @@ async fn startup_topics_exist_when_a_secure_cluster_is_ready() {
 
 #[tokio::test]
 async fn a_failed_handshake_names_both_of_javas_exceptions() {
-    let ((node, list), (other, list_other)) =
-        (serve(&["--ephemeral"]).await, serve(&["--ephemeral"]).await);
+    let (node, list) = serve(&["--ephemeral"]).await;
+    let (other, list_other) = serve(&["--ephemeral"]).await;
     let address = list
         .split(' ')
         .skip_while(|word| *word != "--bootstrap-server")

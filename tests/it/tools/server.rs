@@ -12,7 +12,8 @@ fn node_id() -> u32 {
 #[tokio::test]
 async fn a_broker_is_left_running_and_stopped_by_its_id() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (path, id) = (dir.path().display(), node_id());
+    let path = dir.path().display();
+    let id = node_id();
     let file = dir.path().join("server.properties");
     std::fs::write(
         &file,

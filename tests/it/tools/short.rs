@@ -353,7 +353,8 @@ async fn records_go_only_to_topics_that_exist() {
 
 #[tokio::test]
 async fn consume_reads_as_cat_does() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
     for (topic, lines) in [("a.b", "1\n2\n3\n"), ("a-b", "other\n"), ("c", "4\n")] {
         run_ok(ottla(&broker, &format!("produce {topic} --create")).input(lines.as_bytes())).await;
     }
@@ -513,10 +514,8 @@ async fn removing_an_allow_acl_keeps_a_deny_acl() {
 
 #[tokio::test]
 async fn profile_restrictions_apply_to_every_mutating_command() {
-    let (broker, home) = (
-        Broker::start_with(&AUTHORIZER),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let broker = Broker::start_with(&AUTHORIZER);
+    let home = tempfile::tempdir().expect("a directory");
     broker.connect().create_topic("t", 1);
     run_stdout(&broker, "groups reset g -t t --to-latest --execute").await;
     let at_home = |line: &str| {

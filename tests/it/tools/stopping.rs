@@ -29,10 +29,8 @@ async fn run_and_terminate_at(broker: &Broker, line: &str, words: &str) -> Vec<V
         .spawn()
         .expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-    let (mut process, mut printed) = (
-        child.id().and_then(|id| Pid::from_raw(id as i32)),
-        Vec::new(),
-    );
+    let mut process = child.id().and_then(|id| Pid::from_raw(id as i32));
+    let mut printed = Vec::new();
     while let Some(line) = lines.next_line().await.expect("text") {
         if let Some(process) = process.take_if(|_| line.contains(words)) {
             kill_process(process, Signal::TERM).expect("sent");

@@ -166,7 +166,8 @@ fn description() -> StreamsGroupTopologyDescriptionUpdateRequest {
         nodes,
         ..Default::default()
     });
-    let (source, processor) = (node("all", 1, &["keep"]), node("keep", 2, &[]));
+    let source = node("all", 1, &["keep"]);
+    let processor = node("keep", 2, &[]);
     topology.global_stores.push(TopologyDescriptionGlobalStore {
         source,
         processor,

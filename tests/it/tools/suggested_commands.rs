@@ -19,7 +19,8 @@ struct Clusters {
 impl Clusters {
     async fn start() -> Clusters {
         let home = tempfile::tempdir().expect("a directory");
-        let (prod, staging) = (Broker::start(), Broker::start());
+        let prod = Broker::start();
+        let staging = Broker::start();
 
         for (name, broker, offset) in [("staging", &staging, 1), ("prod", &prod, 9)] {
             broker.connect().create_topic("t", 1);

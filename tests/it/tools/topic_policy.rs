@@ -154,10 +154,8 @@ fn the_changes_of_one_request_are_judged_together() {
             ..Default::default()
         }
     };
-    let (of_topic, of_brokers) = (
-        change(2, "kept", "retention.ms", None),
-        change(4, "", "log.retention.ms", Some("1")),
-    );
+    let of_topic = change(2, "kept", "retention.ms", None);
+    let of_brokers = change(4, "", "log.retention.ms", Some("1"));
     for resources in [
         vec![of_topic.clone(), of_brokers.clone()],
         vec![of_brokers, of_topic],
@@ -273,7 +271,8 @@ async fn startup_applies_usable_defaults_and_reports_the_others_once() {
 
 #[tokio::test]
 async fn open_logs_follow_a_default_whose_file_comes_back() {
-    let ((_keep, dir), values) = (data_dir(), tempfile::tempdir().expect("a directory"));
+    let (_keep, dir) = data_dir();
+    let values = tempfile::tempdir().expect("a directory");
     let file = values.path().join("values");
     let start = || {
         Broker::start_with(&[
@@ -496,7 +495,8 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
 #[tokio::test]
 async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
     let (keep, dir) = data_dir();
-    let (data, log) = (format!("--data={}", dir.display()), keep.path().join("log"));
+    let data = format!("--data={}", dir.display());
+    let log = keep.path().join("log");
     let start = |command: &mut std::process::Command| {
         Broker::start_command(
             command

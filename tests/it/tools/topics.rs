@@ -290,7 +290,8 @@ async fn describe_shows_no_total_while_a_partition_is_offline() {
 
 #[tokio::test]
 async fn purge_deletes_records_only_after_a_confirmation() {
-    let (broker, home) = (Broker::start(), tempfile::tempdir().expect("a directory"));
+    let broker = Broker::start();
+    let home = tempfile::tempdir().expect("a directory");
     let ottla = |words: &str| {
         call_at(&broker, &format!("ottla {words}"))
             .variable("XDG_CONFIG_HOME", &home.path().to_string_lossy())

@@ -103,10 +103,8 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
         run_ok(topics(&broker, "list")).await,
         names.join("\n") + "\n"
     );
-    let (yaml, json) = (
-        run_ok(topics(&broker, "export")).await,
-        run_ok(topics(&broker, "export --output json")).await,
-    );
+    let yaml = run_ok(topics(&broker, "export")).await;
+    let json = run_ok(topics(&broker, "export --output json")).await;
     let configs = json!({"min.cleanable.dirty.ratio": "0.5", "segment.ms": "10"});
     let first = json!({"name": "010", "partitions": 1, "replicationFactor": 1, "configs": configs});
     assert_eq!(

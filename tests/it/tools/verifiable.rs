@@ -122,10 +122,8 @@ async fn a_member_of_a_share_group_tells_what_it_acknowledges() {
 
 #[tokio::test]
 async fn the_config_file_overrides_acks_only_in_compat_mode() {
-    let (broker, file) = (
-        Broker::start(),
-        tempfile::NamedTempFile::new().expect("a file"),
-    );
+    let broker = Broker::start();
+    let file = tempfile::NamedTempFile::new().expect("a file");
     broker.connect().create_topic("t", 1);
     std::fs::write(file.path(), "acks=0").expect("written");
     let words = format!(

@@ -151,13 +151,12 @@ async fn a_read_only_profile_is_not_changed_through_another_profile() {
 async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
     let home = tempfile::tempdir().expect("a directory");
     let run = |line: &str| with_profiles(home.path(), line);
-    let (prod, dev) = (free_address(), free_address());
+    let prod = free_address();
+    let dev = free_address();
     let mut brokers = Vec::new();
     for (name, address) in [("prod", prod), ("dev", dev)] {
-        let (file, controller) = (
-            home.path().join(format!("{name}.properties")),
-            free_address(),
-        );
+        let file = home.path().join(format!("{name}.properties"));
+        let controller = free_address();
         let properties = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers={controller}\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nadvertised.listeners=PLAINTEXT://{prod}\n\
@@ -202,7 +201,8 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
 async fn the_guard_holds_if_a_tunnel_is_redirected_under_a_running_producer() {
     let home = tempfile::tempdir().expect("a directory");
     let run = |line: &str| with_profiles(home.path(), line);
-    let (tunnel, prod) = (Proxy::start().await, Broker::start());
+    let tunnel = Proxy::start().await;
+    let prod = Broker::start();
     let (_dev, dev) = start_advertising(tunnel.address);
     Connection::open(dev).create_topic("orders", 1);
     prod.connect().create_topic("orders", 1);

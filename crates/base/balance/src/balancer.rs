@@ -218,7 +218,10 @@ impl Balancer {
                 .saturating_sub(before.heal_after)
                 .saturating_add(timers.heal_after)
         });
-        (self.rules, self.basis, self.rest, self.blocked_since) = (rules, None, None, None);
+        self.rules = rules;
+        self.basis = None;
+        self.rest = None;
+        self.blocked_since = None;
         self.queue.clear();
         if matches!(rules.mode, Mode::Off | Mode::Heal) {
             self.balancing.clear();
@@ -467,22 +470,23 @@ impl Balancer {
         may_act: bool,
         round: &mut RoundOutput,
     ) {
-        let (mut stalled, heals) = (
-            Vec::new(),
-            self.running
-                .values()
-                .any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty()),
-        );
+        let mut stalled = Vec::new();
+        let heals = self
+            .running
+            .values()
+            .any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty());
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
                 continue;
             };
-            let (partition, stage) = (&cluster.partitions[at], moving::stage(cluster, at, &it.one));
+            let partition = &cluster.partitions[at];
+            let stage = moving::stage(cluster, at, &it.one);
             if std::mem::replace(&mut it.stage, stage) != stage {
                 it.since = now;
             }
-            let (waited, mut ended) = (now.saturating_sub(it.since), None);
+            let waited = now.saturating_sub(it.since);
+            let mut ended = None;
             match stage {
                 MoveStage::Done => {
                     self.ended
@@ -544,7 +548,9 @@ impl Balancer {
                     {
                         it.since = now;
                     } else if lag < it.least_lag {
-                        (it.least_lag, it.since, it.is_stalled) = (lag, now, false);
+                        it.least_lag = lag;
+                        it.since = now;
+                        it.is_stalled = false;
                     } else if waited >= STALL_TIMEOUT
                         && !std::mem::replace(&mut it.is_stalled, true)
                     {
@@ -613,7 +619,8 @@ impl Balancer {
 
     /// Returns the total produce rate of all moves that share a throttle with partition `name`.
     fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
-        let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
+        let mut rates = BTreeMap::<(i32, bool), u64>::new();
+        let mut own = Vec::new();
         for it in self
             .running
             .values()
@@ -716,7 +723,8 @@ impl Balancer {
 
         self.skewed_since
             .retain(|measure, _| plan.evened.contains(measure));
-        let (mut due, mut early) = (self.balancing.clone(), BTreeSet::new());
+        let mut due = self.balancing.clone();
+        let mut early = BTreeSet::new();
         for measure in plan.evened.difference(&self.balancing) {
             let since = *self.skewed_since.entry(*measure).or_insert(now);
             if now.saturating_sub(since) >= timers.even_after {
@@ -781,17 +789,13 @@ impl Balancer {
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut RoundOutput) {
         let cluster = layout.cluster;
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
-        let (mut all, mut healing) = (
-            MoveSlots::new(self.rules.max_moves),
-            MoveSlots::new(self.rules.max_moves),
-        );
+        let mut all = MoveSlots::new(self.rules.max_moves);
+        let mut healing = MoveSlots::new(self.rules.max_moves);
         let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
-            let (leader, size) = (
-                partition.and_then(|it| it.leader),
-                partition
-                    .filter(|it| cluster.has_known_size(it))
-                    .map(|it| it.size),
-            );
+            let leader = partition.and_then(|it| it.leader);
+            let size = partition
+                .filter(|it| cluster.has_known_size(it))
+                .map(|it| it.size);
             let is_free = if one.reason.is_replica_repair() {
                 &healing
             } else {

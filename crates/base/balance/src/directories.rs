@@ -37,7 +37,8 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2)
     };
     for from in volumes {
-        let (mut source, mut target) = (layout.spaces[from].clone(), layout.spaces[to].clone());
+        let mut source = layout.spaces[from].clone();
+        let mut target = layout.spaces[to].clone();
         let gap = source.fullness() - target.fullness();
         if gap <= begin {
             break;
@@ -53,16 +54,16 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             .collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
-            let (size, was_uneven) = (
-                layout.parts[*at].size,
-                source.fullness() - target.fullness() > STOP_GAP_PER_MILLE,
-            );
-            (source.free, target.free) = (source.free + size, target.free - size);
+            let size = layout.parts[*at].size;
+            let was_uneven = source.fullness() - target.fullness() > STOP_GAP_PER_MILLE;
+            source.free = source.free + size;
+            target.free = target.free - size;
             let is_taken = was_uneven
                 && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2
                 && target.room(layout.disk_limit.target_percent()) >= 0;
             if !is_taken {
-                (source.free, target.free) = (source.free - size, target.free + size);
+                source.free = source.free - size;
+                target.free = target.free + size;
             }
             is_taken
         });

@@ -156,10 +156,8 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         leaving: 0,
         is_open: true,
     };
-    let (mut nodes, mut spaces) = (
-        Vec::new(),
-        (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>(),
-    );
+    let mut nodes = Vec::new();
+    let mut spaces = (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>();
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
         let first = spaces.len();
@@ -293,7 +291,8 @@ impl<'a> Layout<'a> {
 
     fn add_partitions(&mut self) {
         for (at, it) in self.cluster.partitions.iter().enumerate() {
-            let (start, mut out_of_sync) = (self.slots.len(), 0);
+            let start = self.slots.len();
+            let mut out_of_sync = 0;
             for id in it.target.as_ref().unwrap_or(&it.replicas) {
                 let node = self.node(*id);
                 let is_lost =
@@ -309,7 +308,8 @@ impl<'a> Layout<'a> {
             } else {
                 (!has_leader).then_some(Cause::NoLeader)
             };
-            let (size, rate) = (it.size.min(MAX_LOAD) as i64, it.rate.min(MAX_LOAD) as i64);
+            let size = it.size.min(MAX_LOAD) as i64;
+            let rate = it.rate.min(MAX_LOAD) as i64;
             let exemption = it.is_excluded.then_some(Cause::Excluded);
             self.parts.push(PartitionState {
                 start,
@@ -340,10 +340,8 @@ impl<'a> Layout<'a> {
                 .unwrap_or(0);
             self.will_clear(volume, undeleted.min(MAX_LOAD) as i64);
             for stored in directories.iter().flat_map(|it| &it.replicas) {
-                let (part, size) = (
-                    self.parts[stored.partition],
-                    stored.size.min(MAX_LOAD) as i64,
-                );
+                let part = self.parts[stored.partition];
+                let size = stored.size.min(MAX_LOAD) as i64;
                 let is_old = || {
                     self.cluster.partitions[stored.partition]
                         .replicas
@@ -468,8 +466,8 @@ impl<'a> Layout<'a> {
     }
 
     fn load(&mut self, at: usize, node: usize, sign: i64) {
-        let (PartitionState { size, rate, .. }, loads) =
-            (self.parts[at], &mut self.nodes[node].loads);
+        let PartitionState { size, rate, .. } = self.parts[at];
+        let loads = &mut self.nodes[node].loads;
         *loads = [
             loads[0] + sign * size,
             loads[1] + sign * rate,

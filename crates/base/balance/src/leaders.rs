@@ -33,7 +33,8 @@ fn current_leader(layout: &Layout<'_>, at: usize) -> Option<usize> {
 /// Returns the partition's leader after the plan. If `elects` is set, the plan elects the preferred
 /// leaders of all partitions rather than only of moved ones.
 fn planned_leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
-    let (partition, preferred) = (&layout.cluster.partitions[at], layout.preferred(at));
+    let partition = &layout.cluster.partitions[at];
+    let preferred = layout.preferred(at);
     let moves = layout.reorder_blocker(at) == Some(Cause::Moving)
         || layout.places(at) != layout.volumes_before(at);
     let may_lead = || {

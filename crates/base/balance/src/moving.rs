@@ -80,7 +80,8 @@ pub(crate) fn may_begin(
     one: &Move,
     outgoing: &BTreeMap<usize, i64>,
 ) -> Result<Vec<usize>, Blocker> {
-    let (cluster, partition) = (layout.cluster, &layout.cluster.partitions[at]);
+    let cluster = layout.cluster;
+    let partition = &layout.cluster.partitions[at];
     if partition.replicas != one.from || partition.target.is_some() {
         return Err(Blocker::Permanent(Cause::Changed));
     }

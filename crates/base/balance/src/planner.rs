@@ -171,7 +171,8 @@ fn rebalance(layout: &mut Layout<'_>, measure: LoadMetric, threshold_for: &mut T
             if layout.peers().any(|node| {
                 threshold_for.is_worth_balancing(measure, mean, before[node], after[node])
             }) {
-                (*layout, *threshold_for) = (trial, Threshold::Active);
+                *layout = trial;
+                *threshold_for = Threshold::Active;
             }
         }
     }
@@ -322,8 +323,10 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
 
 /// Returns the move from a partition's current to its planned state, if they differ.
 fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
-    let (partition, part) = (&layout.cluster.partitions[at], &layout.parts[at]);
-    let (places, before) = (layout.places(at), layout.volumes_before(at));
+    let partition = &layout.cluster.partitions[at];
+    let part = &layout.parts[at];
+    let places = layout.places(at);
+    let before = layout.volumes_before(at);
     let needs_election = || {
         elects
             && leaders::can_change_leader(layout, at)

@@ -139,7 +139,8 @@ fn other_broker_volume(
 ) -> Result<usize, Cause> {
     layout.move_blocker(at).map_or(Ok(()), Err)?;
     let offline = &layout.cluster.partitions[at].offline;
-    let (mut best, mut cause) = (None, Cause::NoBroker);
+    let mut best = None;
+    let mut cause = Cause::NoBroker;
     for node in layout.peers() {
         let load = load(layout, at, node);
         if best.is_some_and(|best| best < (0, load, 0))

@@ -57,13 +57,11 @@ struct TopicShares {
 
 impl TopicShares {
     fn new(layout: &Layout<'_>) -> TopicShares {
-        let (mut shares, brokers) = (
-            TopicShares {
-                topics: Vec::new(),
-                counts: BTreeMap::new(),
-            },
-            layout.peers().count().max(1),
-        );
+        let mut shares = TopicShares {
+            topics: Vec::new(),
+            counts: BTreeMap::new(),
+        };
+        let brokers = layout.peers().count().max(1);
         for (topic, partitions) in layout
             .cluster
             .partitions
@@ -158,10 +156,8 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
             )
         });
     }
-    let (bytes, traffic) = (
-        layout.band(LoadMetric::Bytes),
-        layout.band(LoadMetric::Traffic),
-    );
+    let bytes = layout.band(LoadMetric::Bytes);
+    let traffic = layout.band(LoadMetric::Traffic);
     let mut evening = BalancePass {
         measure,
         band,
@@ -206,20 +202,19 @@ fn balance_broker_pairs(
     measure: LoadMetric,
     mut act: impl FnMut(&mut Layout<'_>, usize, usize) -> Option<i64>,
 ) {
-    let (band, loads) = (
-        layout.band(measure),
-        layout
-            .peers()
-            .map(|node| (layout.load_of(node, measure), node))
-            .collect(),
-    );
+    let band = layout.band(measure);
+    let loads = layout
+        .peers()
+        .map(|node| (layout.load_of(node, measure), node))
+        .collect();
     band.balance_pairs(loads, |from, to, _| act(layout, from, to));
 }
 
 impl BalancePass {
     /// Returns the maximum weight that a step may move.
     fn limit(&self, step: MoveRule, high: i64, low: i64) -> i64 {
-        let (excess, lack) = (high - self.band.high, self.band.low - low);
+        let excess = high - self.band.high;
+        let lack = self.band.low - low;
         match step {
             MoveRule::Both => excess.min(lack),
             MoveRule::One if high < self.band.low || low > self.band.high => (high - low) / 2,
@@ -280,7 +275,8 @@ impl BalancePass {
             .iter()
             .map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent()))
             .max()?;
-        let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
+        let shelf = &self.shelves[from];
+        let rack = layout.nodes[to].rack;
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
         }
@@ -348,10 +344,8 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
             .filter_map(|it| offer(it, to, from))
             .take(MAX_SWAP_CANDIDATES)
             .collect();
-        let (fuller, emptier) = (
-            layout.load_of(from, LoadMetric::Bytes),
-            layout.load_of(to, LoadMetric::Bytes),
-        );
+        let fuller = layout.load_of(from, LoadMetric::Bytes);
+        let emptier = layout.load_of(to, LoadMetric::Bytes);
         let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| {
             bytes.stays_balanced(fuller, emptier, one.size - other.size)
         });
@@ -374,10 +368,8 @@ pub(crate) fn find_main_blocker(
     measure: LoadMetric,
 ) -> Option<(Cause, Vec<usize>)> {
     let load = |node: &usize| layout.load_of(*node, measure);
-    let (from, to) = (
-        layout.peers().max_by_key(load)?,
-        layout.peers().min_by_key(load)?,
-    );
+    let from = layout.peers().max_by_key(load)?;
+    let to = layout.peers().min_by_key(load)?;
     let limit = max_transfer(load(&from) - load(&to));
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
     for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to))

@@ -82,10 +82,8 @@ pub fn spread<K: Clone + Ord>(
 ) -> Result<Assignment<K>, TooFewBrokers<K>> {
     let count_of = |replicas: &[i32]| goal.replication_factor.unwrap_or(replicas.len());
     let model = |key: &K, replicas: Vec<i32>| {
-        let (leader, size) = (
-            replicas.first().copied(),
-            sizes.get(key).copied().unwrap_or(0),
-        );
+        let leader = replicas.first().copied();
+        let size = sizes.get(key).copied().unwrap_or(0);
         Partition {
             name: name(key),
             leader,
@@ -130,13 +128,11 @@ pub fn spread<K: Clone + Ord>(
     );
     let mut assignment = Assignment::new();
     for (at, key, old) in chosen {
-        let (new, count): (Vec<i32>, _) = (
-            layout
-                .replica_brokers(at)
-                .map(|node| layout.nodes[node].id)
-                .collect(),
-            count_of(old),
-        );
+        let new: Vec<i32> = layout
+            .replica_brokers(at)
+            .map(|node| layout.nodes[node].id)
+            .collect();
+        let count = count_of(old);
         if new.len() != count || !new.iter().all(|id| brokers.contains_key(id)) {
             let obstacle = brokers
                 .iter()
@@ -217,7 +213,9 @@ fn place<'a>(
         ..PlanScope::default()
     };
     let mut layout = Layout::new(cluster, &scope);
-    (layout.has_too_many_down, layout.pause, layout.reuses_space) = (false, None, false);
+    layout.has_too_many_down = false;
+    layout.pause = None;
+    layout.reuses_space = false;
     for (at, part) in layout.parts.iter_mut().enumerate() {
         part.fixed = (!chosen.contains(&at)).then_some(Cause::Excluded);
     }
@@ -232,7 +230,8 @@ fn place<'a>(
         space.is_open = broker.state == State::Open;
         if let Some(room) = broker.room {
             // `room` already excludes the reserve. With this capacity, no limit subtracts another.
-            (space.capacity, space.free) = (1, i64::try_from(room).unwrap_or(i64::MAX));
+            space.capacity = 1;
+            space.free = i64::try_from(room).unwrap_or(i64::MAX);
         }
     }
     planner::place_replicas(&mut layout, &scope);

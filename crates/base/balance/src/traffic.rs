@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn a_rate_is_the_mean_of_the_last_minutes() {
-        let (mut meter, name) = (ProduceRateMeter::default(), PartitionName::default());
+        let mut meter = ProduceRateMeter::default();
+        let name = PartitionName::default();
         let mut after = |seconds, end| {
             meter.observe(
                 Duration::from_secs(seconds),

@@ -58,10 +58,8 @@ pub(crate) fn date(secs: i64) -> String {
 
 /// Returns the error for a peer whose clock is `ahead_secs` ahead of ours.
 pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
-    let (secs, direction) = (
-        ahead_secs.abs(),
-        if ahead_secs < 0 { "behind" } else { "ahead of" },
-    );
+    let secs = ahead_secs.abs();
+    let direction = if ahead_secs < 0 { "behind" } else { "ahead of" };
     Error::new(format!(
         "clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; \
          set both clocks by NTP"

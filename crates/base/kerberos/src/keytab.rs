@@ -84,12 +84,10 @@ impl Keytab {
             .iter()
             .filter(|entry| is_wanted(&entry.principal))
             .collect();
-        let (name, whose) = (
-            self.name(),
-            principal
-                .map(|principal| format!(" of {principal}"))
-                .unwrap_or_default(),
-        );
+        let name = self.name();
+        let whose = principal
+            .map(|principal| format!(" of {principal}"))
+            .unwrap_or_default();
         let Some(first) = wanted.first() else {
             let present = format_first_items(
                 &principals(&all)
@@ -181,8 +179,11 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
     let mut text = || Some(String::from_utf8_lossy(record.read_u16_prefixed()?).into_owned());
     let realm = text()?;
     let components = (0..count).map(|_| text()).collect::<Option<_>>()?;
-    let (_name_type, _written, short_version) = (record.u32()?, record.u32()?, record.u8()?);
-    let (enctype, key) = (i64::from(record.u16()? as i16), record.read_u16_prefixed()?);
+    let _name_type = record.u32()?;
+    let _written = record.u32()?;
+    let short_version = record.u8()?;
+    let enctype = i64::from(record.u16()? as i16);
+    let key = record.read_u16_prefixed()?;
     let version = record
         .u32()
         .filter(|version| *version != 0)

@@ -407,7 +407,8 @@ impl ApRequest {
     }
 
     pub(crate) fn write(options: u32, ticket: &[u8], authenticator: &EncryptedData) -> Vec<u8> {
-        let (version, number) = (asn1::int(VERSION), asn1::int(AP_REQ.into()));
+        let version = asn1::int(VERSION);
+        let number = asn1::int(AP_REQ.into());
         asn1::message(
             AP_REQ,
             &[

@@ -22,7 +22,9 @@ impl Principal {
                 "the principal \"{text}\" {cause}; write name@REALM or service/host@REALM"
             ))
         };
-        let (mut components, mut part, mut in_realm) = (Vec::new(), String::new(), false);
+        let mut components = Vec::new();
+        let mut part = String::new();
+        let mut in_realm = false;
         let mut characters = text.chars();
         while let Some(character) = characters.next() {
             match character {

@@ -64,7 +64,8 @@ impl TestKdc {
         let realm = Arc::downgrade(&kdc.realm);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                let (mut length, mut request) = ([0; 4], Vec::new());
+                let mut length = [0; 4];
+                let mut request = Vec::new();
                 let _ = stream.read_exact(&mut length).and_then(|()| {
                     (&stream)
                         .take(u32::from_be_bytes(length).into())
@@ -90,7 +91,8 @@ impl TestKdc {
 
     /// Adds the principal `name` (without a realm). Adding it again bumps its key version.
     pub fn add(&self, name: &str, password: &str) -> Principal {
-        let (principal, mut realm) = (self.principal(name), self.realm());
+        let principal = self.principal(name);
+        let mut realm = self.realm();
         let salt = realm
             .salt
             .clone()
@@ -136,7 +138,8 @@ impl TestKdc {
     /// Returns a cache file as `kinit` writes it. A negative `lifetime_secs` gives an expired
     /// ticket.
     pub fn ticket_cache(&self, name: &str, lifetime_secs: i64) -> Vec<u8> {
-        let (client, realm) = (self.principal(name), self.realm());
+        let client = self.principal(name);
+        let realm = self.realm();
         let mut part = realm.new_ticket(&client);
         (part.times.start, part.times.end) = (
             part.times.start + lifetime_secs.min(0) * 2,
@@ -165,10 +168,8 @@ impl Drop for TestKdc {
 
 impl Realm {
     pub(crate) fn new_ticket(&self, client: &Principal) -> EncTicketPart {
-        let (start, key) = (
-            self.clock.now_ms() / 1000,
-            TypedData::from_key(&Key::random(ENCTYPE).expect("a key")),
-        );
+        let start = self.clock.now_ms() / 1000;
+        let key = TypedData::from_key(&Key::random(ENCTYPE).expect("a key"));
         let times = TicketTimes {
             start,
             end: start + LIFETIME_SECS,
@@ -252,10 +253,8 @@ impl Realm {
             kind: PA_ETYPE_INFO2,
             bytes: asn1::sequence(&[hint]),
         }]);
-        let (number, now) = (
-            asn1::int(KRB_ERROR.into()),
-            asn1::time(self.clock.now_ms() / 1000),
-        );
+        let number = asn1::int(KRB_ERROR.into());
+        let now = asn1::time(self.clock.now_ms() / 1000);
         asn1::message(
             KRB_ERROR,
             &[
@@ -278,13 +277,11 @@ impl Realm {
         let fields = Value::read(request)
             .and_then(|request| request.message(number))
             .ok_or(60)?;
-        let (padata, body) = (
-            fields
-                .get(3)
-                .and_then(TypedData::read_padata)
-                .unwrap_or_default(),
-            fields.get(4).and_then(Value::fields).ok_or(60)?,
-        );
+        let padata = fields
+            .get(3)
+            .and_then(TypedData::read_padata)
+            .unwrap_or_default();
+        let body = fields.get(4).and_then(Value::fields).ok_or(60)?;
         let mut service = read_name(&body, 2, 3).ok_or(60)?;
         let (part, reply_key, usage) = if number == AS_REQ {
             let client = read_name(&body, 2, 1).ok_or(60)?;

@@ -94,7 +94,8 @@ impl Bucket {
 
     /// Reads a byte range. Fails with [`ErrorKind::Corrupt`] if the object is too short.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
-        let (start, wanted) = (range.start, range.end.saturating_sub(range.start));
+        let start = range.start;
+        let wanted = range.end.saturating_sub(range.start);
         let data = self.get_partial_range(key, range).await?;
         if data.len() as u64 == wanted {
             return Ok(data);

@@ -141,7 +141,9 @@ mod tests {
 
     #[test]
     fn pooled_buffers_are_cleared_bounded_and_expire() {
-        let (mut spare, now, size) = (BufferPool::new(), Instant::now(), 8 << 20);
+        let mut spare = BufferPool::new();
+        let now = Instant::now();
+        let size = 8 << 20;
         (0..9).for_each(|_| spare.keep(vec![0; size], now));
         assert_eq!((spare.bytes, spare.buffers.len()), (MAX_POOL_BYTES, 5));
         assert_eq!(spare.take(size - CAPACITY_STEP_BYTES), None);

@@ -14,7 +14,8 @@ use signal_hook::low_level::pipe;
 
 /// Calls `look` on SIGABRT, and delays the abort until it returns. `look` must not hang.
 pub(crate) fn install_abort_hook(look: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    let ((mut notices, notify), (mut drain, mut full)) = (io::pipe()?, io::pipe()?);
+    let (mut notices, notify) = io::pipe()?;
+    let (mut drain, mut full) = io::pipe()?;
     let of_handler = full.try_clone()?;
     ioctl_fionbio(&full, true)?;
     for size in [4096, 1] {

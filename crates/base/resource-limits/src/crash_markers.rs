@@ -159,7 +159,8 @@ impl CrashMarkers {
             .filter_map(end)
             .collect();
         ends.shared_sort();
-        let ((later, second), (earlier, first)) = (ends.pop()?, ends.pop()?);
+        let (later, second) = ends.pop()?;
+        let (earlier, first) = ends.pop()?;
         (later.duration_since(earlier).ok()? < CRASH_WINDOW).then(|| Quarantine {
             reasons: [first, second],
             folder: self.folder.clone(),

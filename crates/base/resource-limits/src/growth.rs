@@ -48,11 +48,13 @@ impl MemorySurge {
                     self.step
                 }
         {
-            (self.start, self.last) = (self.start.or(Some(now)), now);
+            self.start = self.start.or(Some(now));
+            self.last = now;
         } else if now.at.duration_since(self.last.at) > QUIET_PERIOD
             || now.pages < self.start.unwrap_or(self.last).pages
         {
-            (self.start, self.last) = (None, now);
+            self.start = None;
+            self.last = now;
         }
     }
 

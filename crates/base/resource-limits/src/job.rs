@@ -58,7 +58,8 @@ impl Job {
 
     /// Runs `work`, attributing its memory use and any abort to this job.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (began, _turn) = (Instant::now(), JobScope::begin(&self.0));
+        let began = Instant::now();
+        let _turn = JobScope::begin(&self.0);
         let result = work();
         if began.elapsed() > SLOW_RUN_THRESHOLD {
             self.0

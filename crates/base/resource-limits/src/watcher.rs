@@ -58,10 +58,8 @@ fn sample(stat: &File) -> Option<Sample> {
 
 fn watch(stat: &File) {
     let bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
-    let (pages, reason) = (
-        (bytes / rustix::param::page_size()) as u64,
-        format!("its memory had just grown by over {} MiB", bytes >> 20),
-    );
+    let pages = (bytes / rustix::param::page_size()) as u64;
+    let reason = format!("its memory had just grown by over {} MiB", bytes >> 20);
     let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else {
         return;
     };
@@ -71,8 +69,8 @@ fn watch(stat: &File) {
         } else {
             POLL_INTERVAL
         });
-        let (was_growing, is_aborting) =
-            (growth.is_in_progress(), IS_ABORTING.load(Ordering::SeqCst));
+        let was_growing = growth.is_in_progress();
+        let is_aborting = IS_ABORTING.load(Ordering::SeqCst);
         if was_growing {
             threads::sample_running_jobs();
         }

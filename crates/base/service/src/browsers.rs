@@ -81,7 +81,8 @@ impl CrossSiteGuard {
                 .get(name)
                 .map(|value| String::from_utf8_lossy(value.as_bytes()))
         };
-        let (address, has_pages) = (text(HOST), self.names.pages.is_some());
+        let address = text(HOST);
+        let has_pages = self.names.pages.is_some();
         if let Some(origin) = text(ORIGIN) {
             let site = origin.strip_prefix(if is_encrypted { "https://" } else { "http://" });
             let is_own = has_pages && site.is_some() && site == address.as_deref();

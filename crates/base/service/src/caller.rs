@@ -180,10 +180,8 @@ impl Caller {
         if self.may(operation, resource) {
             return Ok(());
         }
-        let (user, name) = (
-            self.request.user.get().map_or("", |user| user),
-            audit::truncated(resource.name),
-        );
+        let user = self.request.user.get().map_or("", |user| user);
+        let name = audit::truncated(resource.name);
         Err(self.deny(match (&self.rights, resource.resource_type) {
             (Permissions::AllBut(_), _) => format!(
                 "The topic {name} holds the state of another service; ask that service instead"

@@ -217,7 +217,8 @@ impl ClusterUsers {
 
     /// Returns whether the cluster's metadata has a password of the user.
     pub async fn is_stored(&self, user: &str) -> Result<bool, ClientError> {
-        let (admin, names) = (self.admin().await?, [user.to_owned()]);
+        let admin = self.admin().await?;
+        let names = [user.to_owned()];
         match admin
             .describe_user_scram_credentials(&names)
             .await?
@@ -236,7 +237,8 @@ impl ClusterUsers {
     /// without the cluster knowing it yet, and a request to it would wait for its whole timeout.
     async fn connect_admin(&self) -> Result<Admin, ClientError> {
         let cluster = connect(self.client.clone()).await?;
-        let (metadata, servers) = (cluster.metadata(), self.client.get("bootstrap.servers"));
+        let metadata = cluster.metadata();
+        let servers = self.client.get("bootstrap.servers");
         let own = metadata.brokers.values().find(|broker| {
             let address = format!("{}:{}", broker.host, broker.port);
             servers.is_some_and(|servers| servers.replace(['[', ']'], "") == address)
@@ -249,15 +251,17 @@ impl ClusterUsers {
     }
 
     pub async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
-        let (wanted_at, mut known) = (Instant::now(), self.acls.lock().await);
+        let wanted_at = Instant::now();
+        let mut known = self.acls.lock().await;
         if let Some((acls, _)) = known
             .as_ref()
             .filter(|(_, at)| *at + ACL_CACHE_TTL > wanted_at)
         {
             return Ok(Arc::clone(acls));
         }
-        let (asked_at, mut acls, mut random) =
-            (Instant::now(), self.rules.clone(), Random::from_entropy());
+        let asked_at = Instant::now();
+        let mut acls = self.rules.clone();
+        let mut random = Random::from_entropy();
         let admin = self.admin().await?;
         let bindings = match admin.describe_acls(&AclBindingFilter::ANY).await {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
@@ -267,7 +271,8 @@ impl ClusterUsers {
             ottla_client::internal::matches_networks(admin, &bindings).await?,
         );
         for binding in bindings {
-            let (pattern, entry) = (binding.pattern, binding.entry);
+            let pattern = binding.pattern;
+            let entry = binding.entry;
             let acl = Acl {
                 resource_type: pattern.resource_type,
                 resource_name: pattern.name,

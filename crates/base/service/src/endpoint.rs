@@ -101,7 +101,8 @@ pub(crate) async fn answer(
 
 /// Returns OpenMetrics if `Accept` lists it and prefers no other format, else the text format.
 fn negotiate_format<'a>(accept: impl Iterator<Item = &'a str>) -> Format {
-    let (mut open_metrics, mut others): (f32, f32) = (0.0, 0.0);
+    let mut open_metrics: f32 = 0.0;
+    let mut others: f32 = 0.0;
     for range in accept.flat_map(|header| header.split(',')) {
         let mut parts = range.split(';').map(str::trim);
         let media_type = parts.next().unwrap_or_default();

@@ -48,10 +48,8 @@ pub fn serve(
     sockets: Vec<TcpListener>,
 ) -> Pending<'static, ()> {
     let logins = guard.login.map(|login| {
-        let (mut users, (user, password)) = (
-            Users::default(),
-            login.expose().split_once(':').unwrap_or_default(),
-        );
+        let mut users = Users::default();
+        let (user, password) = login.expose().split_once(':').unwrap_or_default();
         users.add(user, Secret::new(password));
         Logins::allow_any_role("metrics", users)
     });

@@ -171,15 +171,11 @@ mod tests {
 
     #[tokio::test]
     async fn backlog_of_one_client_does_not_starve_another() {
-        let (turns, context) = (
-            FairSemaphore::new(1, 1),
-            &mut Context::from_waker(Waker::noop()),
-        );
+        let turns = FairSemaphore::new(1, 1);
+        let context = &mut Context::from_waker(Waker::noop());
         let first = turns.take(user("greedy")).await;
-        let (mut second, mut other) = (
-            pin!(turns.take(user("greedy"))),
-            pin!(turns.take(user("other"))),
-        );
+        let mut second = pin!(turns.take(user("greedy")));
+        let mut other = pin!(turns.take(user("other")));
         assert!(
             second.as_mut().poll(context).is_pending() && other.as_mut().poll(context).is_pending()
         );

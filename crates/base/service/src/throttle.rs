@@ -63,10 +63,8 @@ impl Throttle {
         (user, password): (&[u8], &[u8]),
         check: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let (key, password) = (
-            (ClientKey::from_address(address), self.hasher.hash_one(user)),
-            self.hasher.hash_one(password),
-        );
+        let key = (ClientKey::from_address(address), self.hasher.hash_one(user));
+        let password = self.hasher.hash_one(password);
         let (was_accepted, failures) = self.with_record(&key, |record| {
             (
                 record.accepted == Some(password),
@@ -177,7 +175,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn password_guesses_delay_only_each_other() {
-        let (throttle, began) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let began = Instant::now();
         let at = |address, password| checked_at(&throttle, began, address, password);
         at("10.0.0.1", "right").await;
         let (a, b, c, known, elsewhere) = tokio::join!(biased; at("10.0.0.1", "a"), at("10.0.0.1", "b"), at("10.0.0.1", "c"), at("10.0.0.1", "right"), at("10.0.0.2", "right"));
@@ -186,7 +185,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn programs_that_repeat_an_old_password_do_not_keep_out_the_new_one() {
-        let (throttle, began) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let began = Instant::now();
         let at = |password| checked_at(&throttle, began, "10.0.0.1", password);
         let (.., right) =
             tokio::join!(biased; at("old"), at("old"), at("old"), at("old"), at("right"));

@@ -62,10 +62,8 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
         ),
     ]);
     let (sender, messages) = mpsc::channel(4);
-    let (upgrade, held) = (
-        request.extensions_mut().remove::<OnUpgrade>()?,
-        request.extensions().get::<BusyGuard>().cloned(),
-    );
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>()?;
+    let held = request.extensions().get::<BusyGuard>().cloned();
     tokio::spawn(async move {
         // The socket counts as a connection with a request in progress.
         let _held = held;

@@ -10,10 +10,8 @@ pub fn sync_file_range(file: &std::fs::File, bytes: std::ops::Range<u64>) -> std
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
         | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let (offset, len) = (
-        bytes.start.cast_signed(),
-        (bytes.end - bytes.start).cast_signed(),
-    );
+    let offset = bytes.start.cast_signed();
+    let len = (bytes.end - bytes.start).cast_signed();
     // SAFETY: the call takes no pointers, and the borrow keeps the descriptor open.
     match unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, flags) } {
         0 => Ok(()),

@@ -40,7 +40,8 @@ impl Admin {
             topics.collect()
         });
         let build = |_, timeout_ms| {
-            let (election_type, topic_partitions) = (election_type as i8, topic_partitions.clone());
+            let election_type = election_type as i8;
+            let topic_partitions = topic_partitions.clone();
             Ok(ElectLeadersRequest {
                 election_type,
                 topic_partitions,

@@ -26,7 +26,8 @@ pub fn offsets_of_groups<'a>(
     groups: &'a [String],
 ) -> SendBoxed<'a, Results<String, GroupOffsets>> {
     Box::pin(async move {
-        let (call, mut results) = (&admin.call(), Results::new());
+        let call = &admin.call();
+        let mut results = Results::new();
         for groups in groups.chunks(GROUPS_PER_REQUEST) {
             results.extend(
                 call.rounds("listConsumerGroupOffsets", groups.to_vec(), |pending| {
@@ -40,7 +41,8 @@ pub fn offsets_of_groups<'a>(
         for groups in unsupported.chunks(CONCURRENT_REQUESTS) {
             let mut requests = JoinSet::new();
             for group in groups {
-                let (call, group) = (call.clone(), group.clone());
+                let call = call.clone();
+                let group = group.clone();
                 requests.spawn(async move {
                     (
                         group.clone(),

@@ -296,7 +296,8 @@ impl Admin {
             let metadata = call.cluster.metadata();
             let mut connecting = JoinSet::new();
             for broker in metadata.brokers.keys().copied() {
-                let (call, filter) = (call.clone(), filter.clone());
+                let call = call.clone();
+                let filter = filter.clone();
                 connecting.spawn(async move {
                     (broker, call.list_groups_on_broker(broker, &filter).await)
                 });

@@ -170,7 +170,8 @@ impl Admin {
         build: impl Fn(i16, i32) -> Result<R, ClientError>,
         code: impl Fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, ClientError> {
-        let (build, code) = (&build, &code);
+        let build = &build;
+        let code = &code;
         self.run_with_retries(call, || async move {
             let connection = self.cluster.controller().await?;
             let version = connection.version_of::<R>()?;
@@ -419,7 +420,8 @@ impl Admin {
         request: impl Fn(&[K]) -> R,
         read: impl Fn(i32, R::Response) -> Results<K, T>,
     ) -> Results<K, T> {
-        let (request, read) = (&request, &read);
+        let request = &request;
+        let read = &read;
         let round = |pending: Vec<K>| async move {
             let (coordinators, mut results) = self.group_by_coordinator(&pending).await;
             let build = |connection: &Connection, items: &[K]| {

@@ -207,8 +207,8 @@ impl Admin {
                     leaders,
                     |connection, partitions: &[(TopicPartition, i32)]| {
                         let topics = by_topic(partitions.iter().filter_map(|(partition, _)| {
-                            let (partition_index, offset) =
-                                (partition.partition, *before.get(partition)?);
+                            let partition_index = partition.partition;
+                            let offset = *before.get(partition)?;
                             Some((
                                 partition.topic.clone(),
                                 DeleteRecordsPartition {

@@ -91,7 +91,8 @@ impl Admin {
     ) -> Results<TopicPartition, ()> {
         let call = &self.call();
         let topics = by_topic(targets.iter().map(|(partition, replicas)| {
-            let (partition_index, replicas) = (partition.partition, replicas.clone());
+            let partition_index = partition.partition;
+            let replicas = replicas.clone();
             (
                 partition.topic.clone(),
                 ReassignablePartition {

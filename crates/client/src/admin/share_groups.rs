@@ -196,7 +196,8 @@ impl Admin {
         let build = |connection: &Connection| {
             let topics = by_topic(offsets.iter().map(
                 |(TopicPartition { topic, partition }, offset)| {
-                    let (partition_index, start_offset) = (*partition, *offset);
+                    let partition_index = *partition;
+                    let start_offset = *offset;
                     (
                         topic.clone(),
                         AlterShareGroupOffsetsRequestPartition {

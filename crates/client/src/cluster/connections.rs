@@ -184,7 +184,8 @@ impl Cluster {
         if failures.authentication().is_some() || !failures.failures.iter().any(proves_outage) {
             return;
         }
-        let (metadata, map) = (self.metadata(), &self.inner.pool.credentials().address_map);
+        let metadata = self.metadata();
+        let map = &self.inner.pool.credentials().address_map;
         let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) = metadata
             .brokers
             .values()

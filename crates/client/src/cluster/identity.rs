@@ -196,7 +196,8 @@ impl Cluster {
         options: &ConnectionOptions,
         of_brokers: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
-        let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
+        let servers = &self.inner.bootstrap;
+        let credentials = self.inner.pool.credentials();
         let note_answer = |index: usize| {
             self.inner
                 .pool
@@ -211,7 +212,9 @@ impl Cluster {
             note_answer(index);
             return Ok(connection);
         };
-        let (mut rejected, mut failures, mut replacement) = (Vec::new(), Vec::new(), None);
+        let mut rejected = Vec::new();
+        let mut failures = Vec::new();
+        let mut replacement = None;
         let start = Instant::now();
         loop {
             // All servers share one setup timeout, as in the initial bootstrap.
@@ -227,7 +230,8 @@ impl Cluster {
                         break;
                     }
                 };
-            let (server, address) = (format_address(&servers[index]), connection.peer());
+            let server = format_address(&servers[index]);
+            let address = connection.peer();
             let error = match describe(
                 &connection.clone().until(self.deadline),
                 self.inner.pool.options().setup_timeout,

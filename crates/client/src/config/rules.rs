@@ -142,10 +142,8 @@ impl ClientConfig {
 
     /// Source: `KafkaAdminClient.configureDefaultApiTimeoutMs`.
     pub(super) fn check_admin(&mut self) -> Result<(), ConfigError> {
-        let (of_call, of_request) = (
-            self.int("default.api.timeout.ms"),
-            self.int("request.timeout.ms"),
-        );
+        let of_call = self.int("default.api.timeout.ms");
+        let of_request = self.int("request.timeout.ms");
         if of_call < of_request {
             if self.is_set("default.api.timeout.ms") {
                 let message = "The specified value of default.api.timeout.ms must be no smaller \

@@ -71,7 +71,8 @@ mod tests {
     fn a_buffer_is_used_again_only_when_nothing_points_into_it() {
         let mut pool = BufferPool::default();
         let first = receive(&mut pool, 1);
-        let (address, record) = (first.as_ptr(), first.slice(10..20));
+        let address = first.as_ptr();
+        let record = first.slice(10..20);
         drop(first);
         let second = receive(&mut pool, 2);
         assert_eq!(record, [1; 10][..]);

@@ -65,7 +65,9 @@ pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
 
 async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect {
     let max = shared.options.max_response_bytes;
-    let (mut buffer, mut pool, mut last_size) = (BytesMut::new(), BufferPool::default(), 0);
+    let mut buffer = BytesMut::new();
+    let mut pool = BufferPool::default();
+    let mut last_size = 0;
     loop {
         // Reserve for a frame as large as the last one, so that it needs one read and no copy.
         if buffer.is_empty() && (MIN_READ_BYTES / 2..LARGE_FRAME_BYTES).contains(&last_size) {

@@ -600,7 +600,8 @@ impl Connection {
             throttled_until: None,
             closed: None,
         };
-        let (options, shutdown) = (options.clone(), watch::Sender::new(false));
+        let options = options.clone();
+        let shutdown = watch::Sender::new(false);
         let shared = Arc::new(Shared {
             host: host.to_owned(),
             peer,
@@ -829,7 +830,8 @@ impl Connection {
         limit: Duration,
         has_answer: bool,
     ) -> Result<PendingCall, RequestError> {
-        let (api, version) = (request.api, request.version);
+        let api = request.api;
+        let version = request.version;
         let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
         // Ignore a send error: the connection has closed, which already fails the request.
         let _ = self.handle.outgoing.send(outgoing);

@@ -364,7 +364,8 @@ mod tests {
 
     #[test]
     fn without_a_session_a_partition_that_got_nothing_comes_first() {
-        let (mut session, all) = (FetchSession::default(), [(0, 0), (1, 0), (2, 0)]);
+        let mut session = FetchSession::default();
+        let all = [(0, 0), (1, 0), (2, 0)];
         plan(&mut session, &all);
         let mut response = response(0, &[0, 1, 2]);
         for at in [0, 2] {

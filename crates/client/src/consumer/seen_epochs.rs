@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn epoch_of_deleted_topic_does_not_block_recreated_topic() {
-        let (partition, mut epochs) = (TopicPartition::new("t", 0), SeenEpochs::default());
+        let partition = TopicPartition::new("t", 0);
+        let mut epochs = SeenEpochs::default();
         epochs.note(&partition, Uuid::ZERO, Some(5));
         epochs.note(&partition, Uuid::ZERO, Some(2));
         assert!(epochs.is_outdated(&partition, Uuid::from_u128(7), 4));

@@ -70,7 +70,8 @@ impl Fetcher for Cluster {
         deadline: Instant,
     ) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
         // The metadata is fresh, because the caller has just listed these partitions' offsets.
-        let (metadata, mut by_leader) = (self.metadata(), BTreeMap::<i32, PartitionFetches>::new());
+        let metadata = self.metadata();
+        let mut by_leader = BTreeMap::<i32, PartitionFetches>::new();
         for (topic, fetch) in wanted {
             if let Some((leader, _)) =
                 metadata.leader(&TopicPartition::new(&topic, fetch.partition))
@@ -80,7 +81,8 @@ impl Fetcher for Cluster {
         }
         let mut fetches = Fetches::new();
         for (leader, wanted) in by_leader {
-            let (cluster, request) = (self.clone(), fetch_request(wanted, isolation));
+            let cluster = self.clone();
+            let request = fetch_request(wanted, isolation);
             fetches.spawn(async move {
                 let connection = cluster.connection(leader, Use::Fetch).await.ok()?;
                 Some(

@@ -69,7 +69,8 @@ impl<'a> Scanner<'a> {
         while !pending.is_empty() && self.bytes_left > 0 && Instant::now() < self.deadline {
             let mut wanted = Vec::new();
             for (partition, (range, max_bytes)) in &pending {
-                let (fetch_offset, partition_max_bytes) = (range.start, *max_bytes);
+                let fetch_offset = range.start;
+                let partition_max_bytes = *max_bytes;
                 let fetch = FetchPartition {
                     partition: partition.partition,
                     fetch_offset,
@@ -79,7 +80,8 @@ impl<'a> Scanner<'a> {
                 wanted.push((partition.topic.clone(), fetch));
             }
             // A partition without a response, or with an error, is not requested again.
-            let (mut requested, mut has_progress) = (std::mem::take(&mut pending), false);
+            let mut requested = std::mem::take(&mut pending);
+            let mut has_progress = false;
             for topic in self
                 .fetcher
                 .fetch(wanted, isolation_level, self.deadline)
@@ -103,13 +105,11 @@ impl<'a> Scanner<'a> {
                         .cloned()
                         .unwrap_or_default();
                     self.bytes_left = self.bytes_left.saturating_sub(bytes.len());
-                    let (aborted, reading) = (
-                        data.aborted_transactions.unwrap_or_default(),
-                        ReadOptions {
-                            isolation_level,
-                            check_crcs: true,
-                        },
-                    );
+                    let aborted = data.aborted_transactions.unwrap_or_default();
+                    let reading = ReadOptions {
+                        isolation_level,
+                        check_crcs: true,
+                    };
                     let mut fetched = CompletedFetch::new(
                         partition.clone(),
                         0,

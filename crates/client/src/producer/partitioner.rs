@@ -412,11 +412,9 @@ mod tests {
 
     #[test]
     fn a_sticky_partition_lasts_for_a_batch_and_at_most_for_two() {
-        let (mut sticky, mut random, topic) = (
-            StickyPartitioner::default(),
-            Random::new(1),
-            topic(&[Some(1); 100]),
-        );
+        let mut sticky = StickyPartitioner::default();
+        let mut random = Random::new(1);
+        let topic = topic(&[Some(1); 100]);
         let first = sticky.current(&topic, &mut random);
         sticky.produced(99, 100, true);
         assert_eq!(sticky.current(&topic, &mut random), first);
@@ -448,7 +446,8 @@ mod tests {
         assert_eq!(only.partitions, [7]);
         let mut sticky = StickyPartitioner::default();
         sticky.set_load(Some(&[(0, 0), (1, 1000)]), 2);
-        let (mut random, topic) = (Random::new(1), topic(&[Some(1); 2]));
+        let mut random = Random::new(1);
+        let topic = topic(&[Some(1); 2]);
         let drawn = (0..1000)
             .filter(|_| sticky.draw(&topic, &mut random) == 1)
             .count();

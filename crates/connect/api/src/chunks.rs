@@ -48,7 +48,8 @@ mod tests {
             .step_by(13)
             .map(|length| vec![length as u8; length])
             .collect();
-        let (mut chunks, mut buffer) = (Chunks::default(), Vec::new());
+        let mut chunks = Chunks::default();
+        let mut buffer = Vec::new();
         let mut copies = Vec::new();
         for text in &texts {
             buffer.extend_from_slice(text);

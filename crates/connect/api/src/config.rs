@@ -42,7 +42,8 @@ pub struct ConfigKey(KeySpec);
 
 impl ConfigKey {
     pub const fn new(name: &'static str, ty: ConfigType, doc: &'static str) -> ConfigKey {
-        let (importance, validator) = (Importance::Medium, Validator::Any);
+        let importance = Importance::Medium;
+        let validator = Validator::Any;
         ConfigKey(KeySpec {
             name,
             ty,

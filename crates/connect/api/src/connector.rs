@@ -39,7 +39,9 @@ impl Context {
         task: Option<u32>,
         warn: impl Fn(&str) + Send + Sync + 'static,
     ) -> Context {
-        let (connector, admin, warn) = (connector.into(), Properties::new(), Arc::new(warn));
+        let connector = connector.into();
+        let admin = Properties::new();
+        let warn = Arc::new(warn);
         Context {
             connector,
             task,

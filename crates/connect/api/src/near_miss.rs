@@ -31,7 +31,8 @@ fn normalize_key(name: &str) -> Vec<u8> {
 /// Returns the number of differing characters if two names differ by a single typo.
 fn typo_distance(a: &[u8], b: &[u8]) -> Option<usize> {
     let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&a[before..], &b[before..]);
+    let a = &a[before..];
+    let b = &b[before..];
     let after = a
         .iter()
         .rev()

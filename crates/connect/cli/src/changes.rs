@@ -68,13 +68,12 @@ pub(crate) async fn store_connectors(
     paths: &[String],
     may_replace: bool,
 ) -> anyhow::Result<Exit> {
-    let (connectors, is_dry) = (
-        read_connector_files(session, paths)?,
-        options.has("dry-run"),
-    );
+    let connectors = read_connector_files(session, paths)?;
+    let is_dry = options.has("dry-run");
     let mut plan = Vec::new();
     for (path, connector) in paths.iter().zip(&connectors) {
-        let (name, config) = (&connector.name, json!(connector.config));
+        let name = &connector.name;
+        let config = json!(connector.config);
         let stored = client.find(&connector_path(name, "/config")).await?;
         if stored.is_some() && !may_replace {
             let path = ottla_wire::common::escape::shell_word(path);
@@ -106,10 +105,8 @@ pub(crate) async fn store_connectors(
     }
     let mut results = Vec::new();
     for (connector, keys, config) in plan {
-        let (name, would) = (
-            &connector.name,
-            |done: &'static str, would: &'static str| if is_dry { would } else { done },
-        );
+        let name = &connector.name;
+        let would = |done: &'static str, would: &'static str| if is_dry { would } else { done };
         let (result, sentence) = match &keys {
             None => (
                 "created",

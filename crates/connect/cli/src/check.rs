@@ -120,7 +120,8 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
         .map(|name| json_str(name).to_owned())
         .collect();
     names.shared_sort();
-    let (expanded, mut configs) = (client.get("/connectors?expand=info").await?, Vec::new());
+    let expanded = client.get("/connectors?expand=info").await?;
+    let mut configs = Vec::new();
     for name in &names {
         let info = match expanded.get(name) {
             Some(it) => it["info"].clone(),

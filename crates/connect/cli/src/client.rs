@@ -129,7 +129,8 @@ impl Client {
             .then(|| ClientTls::new(&tls.into_iter().collect()))
             .transpose()?
             .map(Arc::new);
-        let (limit, usual) = (session.wait_limit(), Limits::default());
+        let limit = session.wait_limit();
+        let usual = Limits::default();
         let limits = Limits {
             connect_timeout: limit.unwrap_or(usual.connect_timeout),
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),

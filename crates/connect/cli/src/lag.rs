@@ -26,10 +26,8 @@ pub(crate) async fn measure_sink_lags(
     sinks: &[&Value],
     lags: &mut BTreeMap<String, i64>,
 ) -> anyhow::Result<()> {
-    let (config, limit) = (
-        admin_config(session, options, None)?,
-        session.wait_limit().unwrap_or(TIMEOUT),
-    );
+    let config = admin_config(session, options, None)?;
+    let limit = session.wait_limit().unwrap_or(TIMEOUT);
     let late = |_| {
         anyhow!(
             "the brokers did not respond within {} ms",
@@ -69,10 +67,8 @@ async fn fetch_group_lag(admin: &Admin, group: &str, topics: &[&str]) -> Result<
     for topic in topics {
         partitions.extend(partitions_of(admin, topic).await?);
     }
-    let (starts, mut committed) = (
-        list_offsets(admin, &partitions, OffsetSpec::Earliest).await?,
-        admin.list_group_offsets(group, None, false).await?,
-    );
+    let starts = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
+    let mut committed = admin.list_group_offsets(group, None, false).await?;
     let mut lag = 0;
     for (partition, end) in list_offsets(admin, &partitions, OffsetSpec::Latest).await? {
         let committed = committed
@@ -107,7 +103,8 @@ pub(crate) async fn list_offsets(
     partitions: &[TopicPartition],
     spec: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-    let (mut specs, mut offsets) = (BTreeMap::new(), BTreeMap::new());
+    let mut specs = BTreeMap::new();
+    let mut offsets = BTreeMap::new();
     specs.extend(partitions.iter().map(|partition| (partition.clone(), spec)));
     for (partition, listed) in admin
         .list_offsets(&specs, IsolationLevel::ReadCommitted)

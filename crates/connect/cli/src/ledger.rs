@@ -38,10 +38,8 @@ pub(crate) fn table<'a>(
     ];
     let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
     for (connector, it) in entries {
-        let (column, count) = (
-            or_dash(&it["column"].as_str()),
-            or_dash(&it["count"].as_u64()),
-        );
+        let column = or_dash(&it["column"].as_str());
+        let count = or_dash(&it["count"].as_u64());
         let mut cells = vec![
             connector.into(),
             json_str(&it["table"]).into(),

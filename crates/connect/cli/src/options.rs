@@ -289,10 +289,8 @@ pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[
         }
         return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);
     };
-    let (operands, usage) = (
-        &words[1..],
-        format!("ottla connect {} {}", action.name, action.operands),
-    );
+    let operands = &words[1..];
+    let usage = format!("ottla connect {} {}", action.name, action.operands);
     let names: Vec<&str> = action.operands.split(' ').collect();
     let is_optional =
         |name: &str| name.starts_with('[') || (name == "TABLE..." && options.has("cancel"));

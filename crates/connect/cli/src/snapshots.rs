@@ -122,7 +122,8 @@ pub(crate) async fn run(
             Some(&json!({"tables": tables})),
         )
         .await?;
-    let (mut requests, began) = (snapshots_of(&answer).to_vec(), Instant::now());
+    let mut requests = snapshots_of(&answer).to_vec();
+    let began = Instant::now();
     let is_running = loop {
         let status = client.get(&connector_path(name, "/status")).await?;
         let all = snapshots_of(&status);

@@ -128,7 +128,8 @@ fn state_cell(state: &str) -> TableCell {
 }
 
 async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connector>> {
-    let (mut names, mut expanded) = (names.to_vec(), Value::Null);
+    let mut names = names.to_vec();
+    let mut expanded = Value::Null;
     if names.is_empty() {
         // The expanded list lacks a connector that has no status.
         names = json_array(&client.get("/connectors").await?)
@@ -249,7 +250,8 @@ fn show_ledgers(
         .iter()
         .filter(|it| !ledger::ledger_entries(&it.status).is_empty())
     {
-        let (name, entries) = (it.name(), ledger::ledger_entries(&it.status));
+        let name = it.name();
+        let entries = ledger::ledger_entries(&it.status);
         let place = |entry: &Value| {
             [&entry["table"], &entry["column"]]
                 .into_iter()
@@ -262,7 +264,8 @@ fn show_ledgers(
             (entries.len() > MAX_LISTED_ENTRIES)
                 .then(|| format!("{} more", entries.len() - MAX_LISTED_ENTRIES)),
         );
-        let (places, word) = (join_names(&places, "and"), escape::shell_word(name));
+        let places = join_names(&places, "and");
+        let word = escape::shell_word(name);
         session.warn(format_args!(
             "'{name}' has changed or missed data in {places}; see 'ottla connect ledger {word}'"
         ));
@@ -270,7 +273,8 @@ fn show_ledgers(
     for (name, snapshot) in
         of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING")
     {
-        let (table, state) = (json_str(&snapshot["table"]), json_str(&snapshot["state"]));
+        let table = json_str(&snapshot["table"]);
+        let state = json_str(&snapshot["state"]);
         session.warn(format_args!(
             "the snapshot of {table} by '{name}' is {state}; rows so far: {}",
             snapshot["rows"]
@@ -338,10 +342,8 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
         for part in it.parts().filter(|part| !part.is_null()) {
-            let (task, state) = (
-                or_dash(&part["id"].as_i64()),
-                state_cell(json_str(&part["state"])),
-            );
+            let task = or_dash(&part["id"].as_i64());
+            let state = state_cell(json_str(&part["state"]));
             let runtime = if it.status["connector"]["runtime"] == "java" {
                 "/java"
             } else {

@@ -158,7 +158,8 @@ impl JsonConverter {
 
     fn parse_envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Json<'a>)> {
         let mut parser = Parser::new(text, DIALECT);
-        let (mut schema, mut payload) = (None, None);
+        let mut schema = None;
+        let mut payload = None;
         let mut is_closed = !parser.eat(b'{') || parser.eat(b'}');
         while !is_closed {
             match &*parser.name().map_err(invalid_json_error)? {

@@ -163,7 +163,8 @@ impl BinaryConverter {
 
 impl HeaderConverter for BinaryConverter {
     fn encode(&mut self, data: &Data) -> Result<Option<Bytes>> {
-        let (name, ty) = (self.name, &self.schema.ty);
+        let name = self.name;
+        let ty = &self.schema.ty;
         let is_number = !matches!(ty, Type::Bytes | Type::Boolean);
         if let Some(given) = data
             .schema

@@ -286,10 +286,8 @@ fn any_json() -> impl Strategy<Value = serde_json::Value> {
 #[test]
 fn non_finite_floats_round_trip() {
     for number in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-        let (data, mut converter) = (
-            Data::new(Schema::new(Type::Float64), number),
-            json_converter(),
-        );
+        let data = Data::new(Schema::new(Type::Float64), number);
+        let mut converter = json_converter();
         let bytes = converter.encode(&data).unwrap();
         assert_eq!(
             converter.decode(bytes.as_ref()).unwrap().value.to_string(),

@@ -245,7 +245,8 @@ impl<'a> Tokens<'a> {
     }
 
     fn map(&mut self, depth: usize) -> Option<Data> {
-        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut values = Vec::new();
         while !self.eat("}") {
             keys.push(
                 self.value(depth)
@@ -291,14 +292,10 @@ fn parse_time(text: &str) -> Option<Data> {
 
 /// Picks the narrowest type whose range fits the number, even if precision is lost.
 fn to_narrowest_number(number: BigDecimal) -> Data {
-    let (text, scale) = (
-        decimal::float_text(&number),
-        number.fractional_digit_count(),
-    );
-    let (narrow, wide) = (
-        text.parse().unwrap_or(f32::INFINITY),
-        text.parse().unwrap_or(f64::INFINITY),
-    );
+    let text = decimal::float_text(&number);
+    let scale = number.fractional_digit_count();
+    let narrow = text.parse().unwrap_or(f32::INFINITY);
+    let wide = text.parse().unwrap_or(f64::INFINITY);
     let may_be_long = (1.0..1e19).contains(&wide.abs());
     let whole = if text.starts_with("0e") {
         Some(0)

@@ -120,7 +120,8 @@ impl Plugins {
 
     /// Returns whether a name is neither a built-in connector nor a likely typo of one.
     pub fn is_unlike_any_connector(&self, name: &str) -> bool {
-        let (name, accepts) = (name.trim(), &PluginType::is_connector);
+        let name = name.trim();
+        let accepts = &PluginType::is_connector;
         !self
             .filter_by_type(accepts)
             .any(|plugin| has_short_name(plugin, name))

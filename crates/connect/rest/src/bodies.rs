@@ -187,7 +187,8 @@ impl NewConnector {
 /// Returns a file's JSON, or `None` for a properties file. Comment lines, common in tutorials, are
 /// blanked so that errors keep their line numbers.
 pub fn json_in_file(bytes: &[u8]) -> Option<String> {
-    let (mut json, mut is_in_block) = (String::new(), false);
+    let mut json = String::new();
+    let mut is_in_block = false;
     for line in text::decode(bytes).split_inclusive('\n') {
         let text = line.trim();
         let is_comment = is_in_block || ["//", "/*", "#"].iter().any(|mark| text.starts_with(mark));

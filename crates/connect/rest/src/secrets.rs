@@ -168,7 +168,8 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
 
 /// A question mark or a semicolon may begin a parameter, but only `&` ends its value.
 fn secret_parameters(url: &str) -> Vec<Range<usize>> {
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     for pair in url.split('&') {
         let end = at + pair.len();
         for part in pair.split_inclusive(['?', ';']) {

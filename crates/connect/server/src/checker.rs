@@ -25,10 +25,8 @@ pub fn check_configs(
         .iter()
         .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
         .collect();
-    let (worker, plugins) = (
-        WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?,
-        Plugins::new(connectors),
-    );
+    let worker = WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?;
+    let plugins = Plugins::new(connectors);
     Ok(configs
         .iter()
         .map(|config| config::check_compatibility(&worker, &plugins, config))

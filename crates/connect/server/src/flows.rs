@@ -78,8 +78,9 @@ impl Flows {
                 || format!("{}-{}", std::process::id(), SystemClock::new().now_ms()),
                 str::to_owned,
             );
-            let (plugins, mut herders, mut prepared) =
-                (Arc::new(Plugins::new(plugins)), BTreeMap::new(), Vec::new());
+            let plugins = Arc::new(Plugins::new(plugins));
+            let mut herders = BTreeMap::new();
+            let mut prepared = Vec::new();
             for flow in flows {
                 let config = WorkerConfig::new(
                     Mode::Distributed,
@@ -115,17 +116,20 @@ impl Flows {
                 );
                 prepared.push((flow, config, herder));
             }
-            let ((started, starting), stop, mut running) =
-                (mpsc::channel(1), watch::Sender::new(()), JoinSet::new());
+            let (started, starting) = mpsc::channel(1);
+            let stop = watch::Sender::new(());
+            let mut running = JoinSet::new();
             for (flow, config, herder) in prepared {
-                let (started, stopped) = (started.clone(), stop.subscribe());
+                let started = started.clone();
+                let stopped = stop.subscribe();
                 running.spawn(async move {
                     run(&flow, &config, &herder, started, stopped)
                         .await
                         .with_context(|| flow.name())
                 });
             }
-            let (herders, mut metrics) = (Arc::new(herders), JoinSet::new());
+            let herders = Arc::new(herders);
+            let mut metrics = JoinSet::new();
             if let Some(port) = metrics_port {
                 metrics.spawn(port.serve(Arc::clone(&herders)));
             }
@@ -180,7 +184,8 @@ async fn run(
     started: mpsc::Sender<()>,
     mut stopped: watch::Receiver<()>,
 ) -> anyhow::Result<()> {
-    let (mut started, mut refusal) = (Some(started), None);
+    let mut started = Some(started);
+    let mut refusal = None;
     let found = tokio::select! {
         found = cluster_id(config, BROKER_TIMEOUT) => found,
         _ = stopped.changed() => return Ok(()),

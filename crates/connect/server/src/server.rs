@@ -78,10 +78,8 @@ impl Server {
             } else {
                 Mode::Distributed
             };
-            let (own, is_read) = (
-                java::without_keys_of_child(&settings.properties),
-                |key: &str| rest::is_rest_key(key) || java::is_java_key(key),
-            );
+            let own = java::without_keys_of_child(&settings.properties);
+            let is_read = |key: &str| rest::is_rest_key(key) || java::is_java_key(key);
             let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
             let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?
                 .map(|it| Arc::new(JavaWorkers::new(it)));
@@ -91,10 +89,8 @@ impl Server {
                 .for_each(|warning| warn!("{warning}"));
             let ports =
                 BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
-            let (plugins, url) = (
-                Arc::new(Plugins::new(settings.plugins)),
-                ports.advertised_url().to_owned(),
-            );
+            let plugins = Arc::new(Plugins::new(settings.plugins));
+            let url = ports.advertised_url().to_owned();
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel =
                 Arc::new(|logger, level| _ = rest::set_level(logger, level));
@@ -279,10 +275,8 @@ impl Server {
                     .await
                     .map_or(0, |connectors| connectors.len());
             }
-            let (plural, values) = (
-                if count == 1 { "" } else { "s" },
-                self.backend.config.values(),
-            );
+            let plural = if count == 1 { "" } else { "s" };
+            let values = self.backend.config.values();
             let place = match self.backend.config.mode() {
                 Mode::Standalone => "standalone".to_owned(),
                 Mode::Distributed => format!("group {}", values.string("group.id")),
@@ -364,7 +358,8 @@ pub(crate) async fn cluster_id(
         ClientKind::Admin,
         &config.client_properties(ClientKind::Admin),
     )?;
-    let (began, mut has_warned) = (Instant::now(), false);
+    let began = Instant::now();
+    let mut has_warned = false;
     loop {
         match Cluster::connect(&client, "connect").await {
             Ok(cluster) => {

@@ -132,10 +132,8 @@ impl Container<'_> {
     fn strimzi_security(&self) -> Result<Properties> {
         let mut client = Properties::new();
         let mut set = |key: &str, value: &str| client.insert(key.to_owned(), value.to_owned());
-        let (has_tls, mechanism) = (
-            self.get("KAFKA_CONNECT_TLS").as_deref() == Some("true"),
-            self.get("KAFKA_CONNECT_SASL_MECHANISM"),
-        );
+        let has_tls = self.get("KAFKA_CONNECT_TLS").as_deref() == Some("true");
+        let mechanism = self.get("KAFKA_CONNECT_SASL_MECHANISM");
         match (mechanism.is_some(), has_tls) {
             (false, false) => None,
             (false, true) => set("security.protocol", "SSL"),

@@ -110,7 +110,8 @@ async fn create(
     }
     let mut outcome = Outcome::new(topics.len());
     for topic in topics {
-        let (name, is_new) = (&topic.name, topic.ensure(admin).await?);
+        let name = &topic.name;
+        let is_new = topic.ensure(admin).await?;
         let text = format!(
             "{}: {name}",
             if is_new {

@@ -273,7 +273,8 @@ pub fn start_colocated(
             topics: server.topics(),
             token: None,
         };
-        let ((fail, failure), (stop, stopped)) = (oneshot::channel(), oneshot::channel::<()>());
+        let (fail, failure) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel::<()>();
         let running = tokio::spawn(async move {
             let reporting = server.report_failures();
             tokio::select! {
@@ -323,7 +324,8 @@ fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow:
     ] {
         securing::overlay(&mut properties, above)?;
     }
-    let (is_standalone, users) = (defaults::is_standalone(&properties), context.users()?);
+    let is_standalone = defaults::is_standalone(&properties);
+    let users = context.users()?;
     defaults::apply_defaults(&mut properties, is_standalone);
     Ok(Settings {
         is_standalone,

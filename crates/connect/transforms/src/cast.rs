@@ -146,7 +146,8 @@ impl SideTransform for Cast {
 }
 
 fn cast_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<(SchemaRef, Vec<usize>)> {
-    let (mut fields, mut indexes) = (schema.fields().to_vec(), Vec::new());
+    let mut fields = schema.fields().to_vec();
+    let mut indexes = Vec::new();
     for (name, ty) in casts {
         if let Some(index) = schema.index_of(name) {
             fields[index] = Field::new(name, cast_schema(&fields[index].schema, ty)?);

@@ -141,8 +141,9 @@ pub(crate) fn get_or_insert_null<'a>(entries: &'a mut Entries, name: &str) -> &'
 
 /// Copies the name, version, doc and parameters of `source` to `schema`.
 pub(crate) fn copy_schema_basics(source: &Schema, mut schema: Schema) -> Schema {
-    (schema.name, schema.version, schema.doc) =
-        (source.name.clone(), source.version, source.doc.clone());
+    schema.name = source.name.clone();
+    schema.version = source.version;
+    schema.doc = source.doc.clone();
     schema.parameters = source.parameters.clone();
     schema
 }

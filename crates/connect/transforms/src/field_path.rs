@@ -24,7 +24,8 @@ pub(crate) fn parse(config: &Config, path: &str) -> Result<Vec<String>> {
 
 /// A quoted name ends at an unescaped backtick followed by a dot or the end of the path.
 fn split_path(path: &str) -> Result<Vec<String>> {
-    let (mut steps, mut rest) = (Vec::new(), Some(path));
+    let mut steps = Vec::new();
+    let mut rest = Some(path);
     while let Some(text) = rest {
         let Some(quoted) = text.strip_prefix('`') else {
             steps.extend(text.split('.').next().map(str::to_owned));

@@ -115,10 +115,8 @@ impl FlatNameBuilder<'_> {
         flat: &mut Vec<Field>,
     ) -> Result<()> {
         for (index, field) in schema.fields().iter().enumerate() {
-            let (name, optional) = (
-                self.join(prefix, &field.name)?,
-                optional || field.schema.optional,
-            );
+            let name = self.join(prefix, &field.name)?;
+            let optional = optional || field.schema.optional;
             let inherited = if let Some(Value::Struct(outer)) = default {
                 outer.values().get(index)
             } else {

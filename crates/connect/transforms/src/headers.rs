@@ -102,10 +102,8 @@ impl HeaderFrom {
         {
             return Err(common::invalid_config(config, key, "Empty list"));
         }
-        let (fields, headers) = (
-            config.list("fields").to_vec(),
-            config.list("headers").to_vec(),
-        );
+        let fields = config.list("fields").to_vec();
+        let headers = config.list("headers").to_vec();
         if fields.len() != headers.len() {
             return Err(ConnectError::config(
                 "'fields' config must have the same number of elements as 'headers' config.",

@@ -301,9 +301,11 @@ fn key_schema(
     source: &SchemaRef,
     paths: &[(String, Vec<String>)],
 ) -> Result<(SchemaRef, Vec<Vec<usize>>)> {
-    let (mut fields, mut places) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut places = Vec::new();
     for (name, path) in paths {
-        let (mut schema, mut indexes) = (source, Vec::new());
+        let mut schema = source;
+        let mut indexes = Vec::new();
         for step in path {
             let index = schema
                 .index_of(step)

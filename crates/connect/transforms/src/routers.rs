@@ -35,10 +35,8 @@ pub(crate) struct RegexRouter {
 impl RegexRouter {
     /// Differs: Java accepts an invalid replacement, and fails on the first matching record.
     pub(crate) fn new(config: &Config) -> Result<RegexRouter> {
-        let (pattern, text) = (
-            Pattern::new(config.string("regex")).map_err(ConnectError::config)?,
-            config.string("replacement"),
-        );
+        let pattern = Pattern::new(config.string("regex")).map_err(ConnectError::config)?;
+        let text = config.string("replacement");
         let invalid = "A $ must name a group of the regex, and a \\ must escape a character";
         let invalid = || {
             ConnectError::config(format!(

@@ -61,7 +61,8 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
         .is_null()
         .then(|| Origin::new(TopicPartition::new("orders", 3), 42));
     if origin.is_some() {
-        (record.partition, record.timestamp) = (Some(3), Some(1_767_139_200_123));
+        record.partition = Some(3);
+        record.timestamp = Some(1_767_139_200_123);
         record.headers = ["a", "b", "a"]
             .map(|key| Header {
                 key: key.to_owned(),

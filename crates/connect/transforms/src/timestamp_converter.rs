@@ -102,14 +102,12 @@ impl Conversion {
         ) {
             return Ok(self.target.clone().with_optional(source.optional).into());
         }
-        let (name, ty) = (
-            source
-                .name
-                .as_ref()
-                .map(|name| format!("{name}:"))
-                .unwrap_or_default(),
-            source.ty.name(),
-        );
+        let name = source
+            .name
+            .as_ref()
+            .map(|name| format!("{name}:"))
+            .unwrap_or_default();
+        let ty = source.ty.name();
         Err(ConnectError::data(format!(
             "Schema Schema{{{name}{ty}}} does not correspond to a known timestamp type format"
         )))
@@ -183,15 +181,13 @@ impl TimestampConverter {
             "nanoseconds" => (1_000_000, 1),
             _ => (1, 1),
         };
-        let (field, conversion) = (
-            config.string("field").to_owned(),
-            Conversion {
-                target,
-                pattern,
-                format,
-                unix,
-            },
-        );
+        let field = config.string("field").to_owned();
+        let conversion = Conversion {
+            target,
+            pattern,
+            format,
+            unix,
+        };
         Ok(TimestampConverter {
             field,
             conversion,
@@ -208,7 +204,9 @@ impl SideTransform for TimestampConverter {
         _: &mut Record,
         _: Option<&Origin>,
     ) -> Result<Data> {
-        let (conversion, name, nulls) = (&self.conversion, self.field.as_str(), self.nulls);
+        let conversion = &self.conversion;
+        let name = self.field.as_str();
+        let nulls = self.nulls;
         match (schema, value) {
             (None, value) if name.is_empty() || value.is_null() => {
                 conversion.convert(&value).map(Data::schemaless)

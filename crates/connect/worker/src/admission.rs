@@ -9,13 +9,13 @@ use super::slots::Slot;
 
 /// Acquires a slot for one run. Returns `None` if the job should no longer run.
 pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
-    let (subject, other_order) = (
-        &run.reporter.subject,
-        run.control
-            .wait_for_change(Command::SetState(TargetState::Started)),
-    );
+    let subject = &run.reporter.subject;
+    let other_order = run
+        .control
+        .wait_for_change(Command::SetState(TargetState::Started));
     if let Some(reason) = run.job.quarantine() {
-        let (name, folder) = (subject.connector(), reason.folder.display());
+        let name = subject.connector();
+        let folder = reason.folder.display();
         let advice = format!(
             "remove the cause, and restart {name} with its tasks; or delete {folder} and start the \
              worker again"

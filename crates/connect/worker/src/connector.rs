@@ -33,12 +33,11 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
         Factory::Sink(make) => (make(), false),
         _ => unreachable!("plugin lookup returned a non-connector"),
     };
-    let (own, context, max_tasks) = (
-        config.own()?,
-        run.context(config, is_source)?,
-        config.values.count("tasks.max"),
-    );
-    let (limit, mut reported) = (config.worker.values().count(TASK_LIMIT_KEY), None);
+    let own = config.own()?;
+    let context = run.context(config, is_source)?;
+    let max_tasks = config.values.count("tasks.max");
+    let limit = config.worker.values().count(TASK_LIMIT_KEY);
+    let mut reported = None;
     let config_bytes: usize = run
         .connector_config
         .iter()

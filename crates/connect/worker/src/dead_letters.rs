@@ -159,7 +159,8 @@ impl DeadLetters {
         if self.unconfirmed.len() >= MAX_UNCONFIRMED {
             self.confirm().await?;
         }
-        let (key, value) = (raw.key.as_deref(), raw.value.as_deref());
+        let key = raw.key.as_deref();
+        let value = raw.value.as_deref();
         let facts = ErrorContext {
             origin: Origin::new(TopicPartition::new(&*raw.topic, raw.partition), raw.offset),
             timestamp: raw.timestamp,
@@ -228,7 +229,8 @@ impl DeadLetters {
     /// Waits for a dead letter's acknowledgement. The producer would wait forever if the queue was
     /// deleted, and only a new task re-creates it.
     async fn await_ack(&self, delivery: Delivery) -> Result<(), ClientError> {
-        let (mut delivered, cluster) = (std::pin::pin!(delivery.wait()), self.producer.cluster());
+        let mut delivered = std::pin::pin!(delivery.wait());
+        let cluster = self.producer.cluster();
         loop {
             if let Ok(result) = timeout(STALL_TIMEOUT, &mut delivered).await {
                 return result.map(drop);

@@ -151,7 +151,8 @@ impl ErrorHandler {
                 format!("{} records, of which the last", self.unlogged)
             };
             self.reporter.warn(&format!("skipped {count}: {cause}"));
-            (self.unlogged, self.last_summary) = (0, Some(Instant::now()));
+            self.unlogged = 0;
+            self.last_summary = Some(Instant::now());
         }
         Ok(())
     }

@@ -86,8 +86,9 @@ impl TaskLedger {
                 .map(|key| (key.clone(), false))
                 .collect();
         }
-        let (runtime, state, (urgent, written)) =
-            (Handle::current(), Mutex::new(state), Default::default());
+        let runtime = Handle::current();
+        let state = Mutex::new(state);
+        let (urgent, written) = Default::default();
         Arc::new_cyclic(|this| TaskLedger {
             this: this.clone(),
             reporter,
@@ -150,7 +151,8 @@ impl TaskLedger {
         };
         let mut state = self.state.lock();
         if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
-            (key.table, key.column) = (OTHER_TABLES.to_owned(), None);
+            key.table = OTHER_TABLES.to_owned();
+            key.column = None;
         }
         if let Some(entry) = state
             .unstored
@@ -159,7 +161,8 @@ impl TaskLedger {
             .filter(|entry| entry.count > 0 || count == 0)
         {
             if count > 0 {
-                (entry.count, entry.last) = (entry.count + count, sighting);
+                entry.count = entry.count + count;
+                entry.last = sighting;
             }
             return false;
         }
@@ -372,7 +375,8 @@ impl Snapshots for TaskLedger {
     }
 
     fn report(&self, request: &SnapshotRequest, progress: SnapshotProgress) {
-        let (table, timestamp) = (request.table.clone(), SystemClock::new().now_ms());
+        let table = request.table.clone();
+        let timestamp = SystemClock::new().now_ms();
         let is_cancelled = self
             .statuses
             .as_ref()

@@ -121,7 +121,8 @@ impl Progress {
     /// Clears the figures that are valid only while the task runs.
     pub(super) fn end_run(&self) {
         let mut snapshot = self.lock();
-        (snapshot.active_records, snapshot.held_partitions) = (0, 0);
+        snapshot.active_records = 0;
+        snapshot.held_partitions = 0;
         snapshot.partitions.clear();
     }
 }
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn commit_time_changes_only_when_an_offset_moves() {
-        let (progress, partition) = (Progress::default(), TopicPartition::new("t", 0));
+        let progress = Progress::default();
+        let partition = TopicPartition::new("t", 0);
         progress.lock().partitions.insert(
             partition.clone(),
             LagOffsets {

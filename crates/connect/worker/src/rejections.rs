@@ -51,7 +51,9 @@ impl<'a> RejectionHandler<'a> {
         task: &mut dyn SourceTask,
         batches: &mut [AckedBatch],
     ) -> bool {
-        let (mut places, mut start, mut cause) = (Vec::new(), 0, None);
+        let mut places = Vec::new();
+        let mut start = 0;
+        let mut cause = None;
         for AckedBatch { outcome, .. } in batches.iter() {
             if !outcome
                 .refusals
@@ -112,7 +114,8 @@ impl<'a> RejectionHandler<'a> {
         writer: &mut Writer<'_>,
         batches: &mut [AckedBatch],
     ) -> Result<bool> {
-        let (mut queue, mut gaps) = (VecDeque::new(), RejectedPartitions::default());
+        let mut queue = VecDeque::new();
+        let mut gaps = RejectedPartitions::default();
         for (number, batch) in batches.iter().enumerate() {
             queue.extend(
                 gaps.indexes_to_resend(&batch.outcome)
@@ -214,7 +217,8 @@ struct RejectedPartitions(HashSet<(Arc<str>, i32)>);
 impl RejectedPartitions {
     /// Returns the indexes of records that were rejected, or written after a rejected one.
     fn indexes_to_resend(&mut self, outcome: &BatchOutcome) -> Vec<usize> {
-        let (mut places, mut refusals) = (Vec::new(), outcome.refusals.iter().peekable());
+        let mut places = Vec::new();
+        let mut refusals = outcome.refusals.iter().peekable();
         for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {
             let Some(record) = record else { continue };
             if let Some(refusal) = refusals.next_if(|refusal| refusal.index == index) {

@@ -125,7 +125,8 @@ impl Reporter {
         if state.state == Some(next) || state.state == Some(RunState::Unassigned) {
             return;
         }
-        (state.state, state.trace) = (Some(next), None);
+        state.state = Some(next);
+        state.trace = None;
         let verb = match next {
             RunState::Running => "is running",
             RunState::Paused => "is paused",
@@ -151,11 +152,9 @@ impl Reporter {
                 error.class(),
                 if sequel.is_empty() { "" } else { "\n" }
             );
-            (state.state, state.trace, state.last_error) = (
-                Some(RunState::Failed),
-                Some(trace),
-                Some(timestamped_error(message)),
-            );
+            state.state = Some(RunState::Failed);
+            state.trace = Some(trace);
+            state.last_error = Some(timestamped_error(message));
             self.publish(&state);
         }
     }

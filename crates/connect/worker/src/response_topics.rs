@@ -79,7 +79,8 @@ impl ResponseTopics {
 
     /// Writes responses, and waits for their acknowledgements.
     pub(super) async fn write(&self, responses: Vec<SinkResponse>, run: &JobContext) {
-        let (deadline, mut deliveries) = (Instant::now() + WRITE_TIMEOUT, Vec::new());
+        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let mut deliveries = Vec::new();
         let record_loss = |topic: &str, origin: &Origin, error: Option<ClientError>| {
             let problem = format!(
                 "a response was not written: {}",

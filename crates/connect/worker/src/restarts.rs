@@ -39,10 +39,10 @@ impl RestartPolicy {
     }
 
     pub(super) fn from_config(worker: &WorkerConfig, config: &Properties) -> RestartPolicy {
-        let (worker, own) = (worker.values(), |key| {
-            config.get(key).map(|text| text.trim().to_lowercase())
-        });
-        let (enable, delay) = ("errors.restart.enable", "errors.restart.delay.max.ms");
+        let worker = worker.values();
+        let own = |key| config.get(key).map(|text| text.trim().to_lowercase());
+        let enable = "errors.restart.enable";
+        let delay = "errors.restart.delay.max.ms";
         let own_delay = own(delay)
             .and_then(|text| text.parse().ok())
             .filter(|ms| *ms > 0)

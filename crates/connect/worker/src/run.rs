@@ -104,7 +104,8 @@ impl JobContext {
     }
 
     pub(super) fn context(&self, config: &ConnectorConfig, is_source: bool) -> Result<Context> {
-        let (subject, reporter) = (&self.reporter.subject, self.reporter.clone());
+        let subject = &self.reporter.subject;
+        let reporter = self.reporter.clone();
         let task = if let JobId::Task(id) = subject {
             Some(id.task)
         } else {

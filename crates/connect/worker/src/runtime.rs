@@ -164,7 +164,8 @@ impl Worker {
             .lock()
             .entry(subject.clone())
             .or_insert_with(|| {
-                let (shared, (commands, control)) = (self.shared.clone(), Control::new(target));
+                let shared = self.shared.clone();
+                let (commands, control) = Control::new(target);
                 let reporter =
                     Reporter::new(subject, shared.listener.clone(), shared.config.like_kafka());
                 let job = shared
@@ -282,7 +283,8 @@ impl Worker {
         connector: &str,
         config: &Properties,
     ) -> Result<Vec<(JsonMap, JsonMap)>> {
-        let (config, client_id) = (self.resolve(config).await?, client_id(connector));
+        let config = self.resolve(config).await?;
+        let client_id = client_id(connector);
         let read = async {
             if matches!(config.plugin.factory, Factory::Sink(_)) {
                 return sink_offsets(
@@ -323,14 +325,12 @@ impl Worker {
         config: &Properties,
         changes: Option<OffsetChanges>,
     ) -> Result<String> {
-        let (config, done) = (
-            self.resolve(config).await?,
-            if changes.is_some() {
-                "altered"
-            } else {
-                "reset"
-            },
-        );
+        let config = self.resolve(config).await?;
+        let done = if changes.is_some() {
+            "altered"
+        } else {
+            "reset"
+        };
         let modified = catch_panic(self.modify(&config, &client_id(connector), changes)).await;
         Ok(
             match modified.map_err(|error| config.redactor.redact_error(&error))? {

@@ -397,11 +397,10 @@ impl Sink<'_> {
                 .entry(partition_of(&records[0]))
                 .or_insert(records[0].offset);
         }
-        let (mut records, mut indexes) = (
-            Vec::with_capacity(batch.raw.len()),
-            Vec::with_capacity(batch.raw.len()),
-        );
-        let (mut partition, mut end) = (Arc::new(partition_of(&batch.raw[0])), batch.raw.len());
+        let mut records = Vec::with_capacity(batch.raw.len());
+        let mut indexes = Vec::with_capacity(batch.raw.len());
+        let mut partition = Arc::new(partition_of(&batch.raw[0]));
+        let mut end = batch.raw.len();
         'records: for (place, raw) in batch.raw.iter().enumerate() {
             if partition.partition != raw.partition || *partition.topic != *raw.topic {
                 partition = Arc::new(partition_of(raw));
@@ -466,9 +465,8 @@ impl Sink<'_> {
             if self.is_stepping {
                 self.advance(batch, indexes[range.start]).await?;
             }
-            let (class, all_done) = (self.class, |rejections| {
-                PutProgress::new(vec![true; range.len()], rejections)
-            });
+            let class = self.class;
+            let all_done = |rejections| PutProgress::new(vec![true; range.len()], rejections);
             let (progress, error) = match self
                 .member
                 .put(self.consumer, &records[range.clone()])
@@ -586,7 +584,8 @@ impl Sink<'_> {
     /// Returns a stack of ranges to put. Known bad records get their own range, so that adjacent
     /// records are not duplicated on every restart.
     fn initial_put_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
-        let (mut ranges, mut end) = (Vec::new(), records.len());
+        let mut ranges = Vec::new();
+        let mut end = records.len();
         for place in (0..records.len()).rev().filter(|place| {
             self.is_stepping || self.history.bad_records.contains(&records[*place].origin)
         }) {
@@ -601,7 +600,8 @@ impl Sink<'_> {
     /// Moves past the raw records before `end`, and rejects the bad ones among them. Without
     /// tolerance, each partition stops at its first bad record.
     async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), StopReason> {
-        let (mut stops, mut refusal) = (batch.unwritten.clone(), None);
+        let mut stops = batch.unwritten.clone();
+        let mut refusal = None;
         let last_ms = batch.raw[batch.done..end]
             .last()
             .map(|last| last.timestamp)

@@ -239,7 +239,8 @@ impl<'a> Member<'a> {
         limit: Duration,
         order: Command,
     ) -> Result<Vec<ConsumerRecord>> {
-        let (run, is_in_task) = (self.run, self.is_in_task.clone());
+        let run = self.run;
+        let is_in_task = self.is_in_task.clone();
         let result = if let Some(error) = self.keep_alive.error.take() {
             Err(error)
         } else {
@@ -250,7 +251,8 @@ impl<'a> Member<'a> {
                 _ = run.control.wait_for_change(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
             }
         };
-        (self.keep_alive.polled, self.keep_alive.shown) = (Instant::now(), Instant::now());
+        self.keep_alive.polled = Instant::now();
+        self.keep_alive.shown = Instant::now();
         match result {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),

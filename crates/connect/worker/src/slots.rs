@@ -72,10 +72,8 @@ impl Slots {
             return Ok(Slot(None));
         };
         let connector = (self.worker.clone(), id.connector.clone());
-        let (own, free) = (
-            taken.by_connector.get(&connector).copied().unwrap_or(0),
-            limit.saturating_sub(taken.tasks),
-        );
+        let own = taken.by_connector.get(&connector).copied().unwrap_or(0);
+        let free = limit.saturating_sub(taken.tasks);
         if own >= free {
             return Err(format!(
                 "this worker has room for {limit} tasks, and a connector may not hold more slots \

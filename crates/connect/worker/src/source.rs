@@ -226,8 +226,10 @@ struct Source<'a> {
 
 impl Source<'_> {
     async fn work(&mut self) -> Result<()> {
-        let (run, mut tries) = (self.run, RetryState::unlimited());
-        let (mut beginnings, mut must_store) = (InitialOffsets::new(), false);
+        let run = self.run;
+        let mut tries = RetryState::unlimited();
+        let mut beginnings = InitialOffsets::new();
+        let mut must_store = false;
         loop {
             let order = run.control.order();
             match order {
@@ -254,7 +256,8 @@ impl Source<'_> {
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
-                    (tries, must_store) = (RetryState::unlimited(), beginnings.has_new(&batch));
+                    tries = RetryState::unlimited();
+                    must_store = beginnings.has_new(&batch);
                     if batch.records.is_empty()
                         && batch.offsets.is_empty()
                         && began.elapsed() < MIN_IDLE_INTERVAL
@@ -287,7 +290,9 @@ impl Source<'_> {
             ends_transaction,
             ..
         } = batch;
-        let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
+        let count = records.len();
+        let has_offsets = !offsets.is_empty();
+        let control = &self.run.control;
         self.run.reporter.counts.add(Count::Records, count);
         let record_ms = records.last().map(|last| {
             self.run
@@ -399,7 +404,8 @@ impl Source<'_> {
     }
 
     fn count_written(&self, batch: &AckedBatch) {
-        let (written, counts) = (&batch.outcome.written, &self.run.reporter.counts);
+        let written = &batch.outcome.written;
+        let counts = &self.run.reporter.counts;
         let arrived = written.iter().flatten().count();
         counts.add(Count::Written, arrived);
         counts
@@ -430,10 +436,8 @@ impl Source<'_> {
                 .await
                 .map_or(Ok(()), Err);
         }
-        let (mut later, was_covered) = (
-            std::mem::take(&mut self.in_flight),
-            std::mem::replace(&mut self.is_covered, false),
-        );
+        let mut later = std::mem::take(&mut self.in_flight);
+        let was_covered = std::mem::replace(&mut self.is_covered, false);
         self.writer.retain_retriable(&mut first.outcome)?;
         let mut batches = vec![first];
         if !batches[0].outcome.refusals.is_empty() {
@@ -459,7 +463,8 @@ impl Source<'_> {
                 }
             }
         }
-        (self.in_flight, self.is_covered) = (later, was_covered);
+        self.in_flight = later;
+        self.is_covered = was_covered;
         for batch in batches {
             self.accept(batch).await?;
         }
@@ -607,11 +612,9 @@ impl Source<'_> {
                 .await?;
         }
         producer.commit_transaction().await?;
-        (
-            transaction.is_open,
-            transaction.is_complete,
-            transaction.records,
-        ) = (false, false, 0);
+        transaction.is_open = false;
+        transaction.is_complete = false;
+        transaction.records = 0;
         transaction.may_renew = true;
         Ok(())
     }

@@ -112,7 +112,8 @@ impl<'a> Writer<'a> {
             } else {
                 Some(record)
             };
-            let (mut encoded, mut tries) = (None, RetryState::default());
+            let mut encoded = None;
+            let mut tries = RetryState::default();
             while let Some(record) = &record {
                 match self
                     .stages
@@ -147,10 +148,8 @@ impl<'a> Writer<'a> {
     async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
         let mut tries = RetryState::default();
         loop {
-            let (topic, copy) = (
-                record.topic.clone(),
-                self.errors.needs_record().then(|| record.clone()),
-            );
+            let topic = record.topic.clone();
+            let copy = self.errors.needs_record().then(|| record.clone());
             let failure = match self.stages.transform(record, None) {
                 Ok(record) => return Ok(record),
                 Err(failure) => failure,
@@ -260,8 +259,9 @@ impl<'a> Writer<'a> {
 
     /// Sends records. A failed send stops the rest of its topic, or of the whole transaction.
     pub(super) async fn send(&mut self, records: Vec<Option<EncodedRecord>>) -> Result<SentBatch> {
-        let (mut deliveries, mut refusals, mut bytes) =
-            (Vec::with_capacity(records.len()), Vec::new(), 0);
+        let mut deliveries = Vec::with_capacity(records.len());
+        let mut refusals = Vec::new();
+        let mut bytes = 0;
         let mut closed = HashMap::<Arc<str>, ClientError>::new();
         for (index, record) in records.iter().enumerate() {
             deliveries.push(None);
@@ -285,8 +285,10 @@ impl<'a> Writer<'a> {
                 });
                 continue;
             }
-            let (partition, timestamp, key, value) =
-                (*partition, *timestamp, key.as_deref(), value.as_deref());
+            let partition = *partition;
+            let timestamp = *timestamp;
+            let key = key.as_deref();
+            let value = value.as_deref();
             match self
                 .producer
                 .send(ProducerRecord {

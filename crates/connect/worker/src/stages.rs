@@ -183,7 +183,8 @@ impl Stages {
         raw: &ConsumerRecord,
         partition: &Arc<TopicPartition>,
     ) -> Result<Option<SinkRecord>, StageError> {
-        let (topic, headers) = (&raw.topic, &raw.headers);
+        let topic = &raw.topic;
+        let headers = &raw.headers;
         let key = self
             .key
             .plugin
@@ -197,10 +198,8 @@ impl Stages {
             .await
             .map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
         let mut record = Record::new(topic.clone(), key, value);
-        (record.partition, record.timestamp) = (
-            Some(raw.partition),
-            Some(raw.timestamp).filter(|timestamp| *timestamp >= 0),
-        );
+        record.partition = Some(raw.partition);
+        record.timestamp = Some(raw.timestamp).filter(|timestamp| *timestamp >= 0);
         for header in headers {
             let data = self
                 .headers

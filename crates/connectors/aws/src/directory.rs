@@ -64,7 +64,8 @@ impl Store for Directory {
     }
 
     async fn write(&mut self, name: &str, mut content: Content) -> Result<()> {
-        let (root, name) = (self.0.clone(), PathBuf::from(name));
+        let root = self.0.clone();
+        let name = PathBuf::from(name);
         run_blocking(move || write(root, &name, &mut content)).await
     }
 }

@@ -140,10 +140,8 @@ impl SinkConnector for LambdaSink {
             config.count("max.retries"),
             config.millis("retry.backoff.ms"),
         );
-        let (on_error, reports) = (
-            OnBadRecord::new(config, config.string("behavior.on.error")),
-            reports_responses(config),
-        );
+        let on_error = OnBadRecord::new(config, config.string("behavior.on.error"));
+        let reports = reports_responses(config);
         let settings = BatchSettings {
             records: config.count("aws.lambda.batch.size"),
             bytes,
@@ -212,7 +210,8 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
     let json = || reply.json();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     if reply.header("x-amz-function-error").is_some() {
-        let (kind, message) = (text(&json()["errorType"]), text(&json()["errorMessage"]));
+        let kind = text(&json()["errorType"]);
+        let message = text(&json()["errorMessage"]);
         // Older runtimes report a timeout without a type, and a lack of memory as an exit.
         let is_at_limit = matches!(
             kind.as_str(),
@@ -276,8 +275,10 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
 #[async_trait]
 impl BatchDestination for Function {
     fn prepare(&mut self, SinkRecord { record, origin }: &SinkRecord) -> Result<Option<BatchItem>> {
-        let (timestamp, topic) = (Value::from(record.timestamp), Value::from(&*record.topic));
-        let (partition, offset) = (origin.partition.partition, origin.offset);
+        let timestamp = Value::from(record.timestamp);
+        let topic = Value::from(&*record.topic);
+        let partition = origin.partition.partition;
+        let offset = origin.offset;
         let mut body =
             format!(r#"{{"payload":{{"timestamp":{timestamp},"topic":{topic},"partition":{partition},"offset":{offset}"#).into_bytes();
         for (name, data) in [(r#","key":"#, &record.key), (r#","value":"#, &record.value)] {

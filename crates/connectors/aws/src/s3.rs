@@ -120,7 +120,8 @@ struct S3 {
 }
 
 pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn Store>> {
-    let (name, region) = (config.string("s3.bucket.name"), config.string("s3.region"));
+    let name = config.string("s3.bucket.name");
+    let region = config.string("s3.region");
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.chars().all(is_plain)
     {
@@ -129,10 +130,8 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
             "expected only the name of a bucket; a prefix belongs in topics.dir",
         ));
     }
-    let (key, mut encryption) = (
-        config.optional("s3.sse.kms.key.id"),
-        config.optional("s3.ssea.name"),
-    );
+    let key = config.optional("s3.sse.kms.key.id");
+    let mut encryption = config.optional("s3.ssea.name");
     if key.is_some() && encryption.replace("aws:kms") == Some("AES256") {
         return Err(problem(
             "s3.sse.kms.key.id",

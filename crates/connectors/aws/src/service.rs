@@ -197,7 +197,8 @@ impl Service {
             .await
             .map_err(|error| ConnectError::failed(error).context("Cannot log in to AWS"))?;
         let credentials = credentials.expect("a connector's login is never anonymous");
-        let (scope, body) = (Arc::clone(&self.scope), call.body.clone());
+        let scope = Arc::clone(&self.scope);
+        let body = call.body.clone();
         // Sign on a blocking thread, because hashing a large body takes tens of milliseconds.
         let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));
         let (url, headers) = signed.await.map_err(ConnectError::failed)??;

@@ -297,10 +297,8 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
         problems.push(ConfigProblem::new(key, format!("{key} must not be empty.")));
     }
     for what in ["database", "schema", "table", "column", "message.prefix"] {
-        let (include, exclude) = (
-            format!("{what}.include.list"),
-            format!("{what}.exclude.list"),
-        );
+        let include = format!("{what}.include.list");
+        let exclude = format!("{what}.exclude.list");
         if is_given(&include) && is_given(&exclude) {
             problems.push(ConfigProblem::new(
                 &exclude,
@@ -318,10 +316,8 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             format!("{other} is not an operation: use c, u, d, t or none."),
         ));
     }
-    let (tables, queries) = (
-        config.list("snapshot.select.statement.overrides"),
-        config.with_prefix("snapshot.select.statement.overrides."),
-    );
+    let tables = config.list("snapshot.select.statement.overrides");
+    let queries = config.with_prefix("snapshot.select.statement.overrides.");
     for table in tables.iter().filter(|table| {
         queries
             .get(*table)

@@ -123,14 +123,10 @@ pub struct Events {
 
 impl Events {
     pub fn new(config: &Config, context: &Context, flavor: DatabaseFlavor) -> Result<Events> {
-        let (prefix, delimiter) = (
-            config.string("topic.prefix"),
-            config.string("topic.delimiter"),
-        );
-        let (text, long) = (
-            |name| field(name, Type::String, false),
-            |name, optional| field(name, Type::Int64, optional),
-        );
+        let prefix = config.string("topic.prefix");
+        let delimiter = config.string("topic.delimiter");
+        let text = |name| field(name, Type::String, false);
+        let long = |name, optional| field(name, Type::Int64, optional);
         let snapshot = enum_schema(&SNAPSHOT_NAMES.join(","))
             .with_optional(true)
             .with_default("false".into());
@@ -447,12 +443,10 @@ impl Events {
                 out,
             ),
             Change::Update(Some(old), new) => {
-                let (old_key, key, before, after) = (
-                    table.key(&old),
-                    table.key(&new),
-                    table.value(old),
-                    table.value(new),
-                );
+                let old_key = table.key(&old);
+                let key = table.key(&new);
+                let before = table.value(old);
+                let after = table.value(new);
                 if values(&old_key) != values(&key) {
                     let header = |key: &str, value: &Value| {
                         Some(Header {
@@ -463,10 +457,8 @@ impl Events {
                             },
                         })
                     };
-                    let (to, from) = (
-                        header("__debezium.newkey", &key),
-                        header("__debezium.oldkey", &old_key),
-                    );
+                    let to = header("__debezium.newkey", &key);
+                    let from = header("__debezium.oldkey", &old_key);
                     self.emit(
                         table,
                         Event {
@@ -527,7 +519,8 @@ impl Events {
             }
             return;
         }
-        let (now, block) = (now_nanos(), self.transactions.count(&table.name));
+        let now = now_nanos();
+        let block = self.transactions.count(&table.name);
         let value = data(
             &table.envelope,
             vec![
@@ -595,10 +588,8 @@ impl Events {
         }
         self.next_heartbeat = Instant::now() + self.heartbeat_interval;
         let [key, value] = &self.heartbeat_schemas;
-        let (key, value) = (
-            data(key, vec![self.prefix.as_str().into()]),
-            data(value, vec![(now_nanos() / 1_000_000).into()]),
-        );
+        let key = data(key, vec![self.prefix.as_str().into()]);
+        let value = data(value, vec![(now_nanos() / 1_000_000).into()]);
         let mut record = Record::new(self.heartbeat_topic.clone(), key, value);
         record.partition = Some(0);
         Some(record)
@@ -631,8 +622,10 @@ pub fn now_nanos() -> i64 {
 /// Returns a UUID of version 7.
 fn run_id() -> String {
     use std::hash::{BuildHasher, RandomState};
-    let (millis, random) = (now_nanos() / 1_000_000, RandomState::new().hash_one(0));
-    let (high, low) = (millis >> 16, millis & 0xffff);
+    let millis = now_nanos() / 1_000_000;
+    let random = RandomState::new().hash_one(0);
+    let high = millis >> 16;
+    let low = millis & 0xffff;
     format!(
         "{high:08x}-{low:04x}-7{:03x}-8{:03x}-{:012x}",
         now_nanos() & 0xfff,

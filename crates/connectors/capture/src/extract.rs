@@ -175,7 +175,8 @@ impl FieldReference {
         let schema = &envelope.fields()[outer].schema;
         let mut schema =
             Schema::clone(inner.map_or(schema, |inner| &schema.fields()[inner].schema));
-        (schema.optional, schema.default) = (true, None);
+        schema.optional = true;
+        schema.default = None;
         Some(EnvelopeField {
             outer,
             inner,
@@ -256,7 +257,9 @@ fn layout(
             .filter_map(|it| it.find(envelope))
             .collect::<Vec<_>>()
     };
-    let (before, after, fields) = (place("before")?, place("after")?, find(fields));
+    let before = place("before")?;
+    let after = place("after")?;
+    let fields = find(fields);
     let mut row = Schema::clone(&envelope.fields()[after].schema).with_optional(false);
     let mut all = row.fields().to_vec();
     if all != envelope.fields()[before].schema.fields() {

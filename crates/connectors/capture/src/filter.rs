@@ -142,10 +142,8 @@ impl Filter {
             .into_iter()
             .map(|(table, query)| (strip_quotes(&table), query))
             .collect();
-        let (namespaces, tables) = (
-            IncludeExcludeList::from_config(config, namespace)?,
-            IncludeExcludeList::from_config(config, "table")?,
-        );
+        let namespaces = IncludeExcludeList::from_config(config, namespace)?;
+        let tables = IncludeExcludeList::from_config(config, "table")?;
         Ok(Filter {
             namespaces,
             tables,
@@ -171,10 +169,8 @@ impl Filter {
             .iter()
             .filter(|(listed, _)| captured.iter().all(|table| table.to_string() != *listed))
         {
-            let (problem, lower) = (
-                format!("snapshot.select.statement.overrides has {listed}"),
-                listed.to_lowercase(),
-            );
+            let problem = format!("snapshot.select.statement.overrides has {listed}");
+            let lower = listed.to_lowercase();
             let is_near = |table: &TableId| {
                 lower == table.name.to_lowercase()
                     || format!(".{lower}").ends_with(&format!(".{table}").to_lowercase())
@@ -247,7 +243,9 @@ pub(crate) fn signal_table(config: &Config) -> Option<TableId> {
 ///
 /// Source: `TableIdParser`.
 pub(crate) fn strip_quotes(name: &str) -> String {
-    let (mut plain, mut open, mut characters) = (String::new(), None, name.chars().peekable());
+    let mut plain = String::new();
+    let mut open = None;
+    let mut characters = name.chars().peekable();
     while let Some(character) = characters.next() {
         match open {
             None if "\"'`".contains(character) && (plain.is_empty() || plain.ends_with('.')) => {

@@ -191,7 +191,8 @@ impl Processor {
             .map_err(|error| problem("type", error.to_string()))?;
         let list =
             |key| Patterns::parse(config.string(key)).map_err(|message| problem(key, message));
-        let (include, exclude) = (list(INCLUDE)?, list(EXCLUDE)?);
+        let include = list(INCLUDE)?;
+        let exclude = list(EXCLUDE)?;
         if !include.is_empty() && !exclude.is_empty() {
             return Err(problem(
                 EXCLUDE,

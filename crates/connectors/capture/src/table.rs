@@ -106,14 +106,12 @@ impl TableRules {
 
         let chosen = self.custom_key_columns(&id, columns)?;
         let has_chosen_key = !chosen.is_empty();
-        let (mut key_fields, key_columns) = (
-            Vec::new(),
-            if has_chosen_key {
-                chosen
-            } else {
-                primary_key.to_vec()
-            },
-        );
+        let mut key_fields = Vec::new();
+        let key_columns = if has_chosen_key {
+            chosen
+        } else {
+            primary_key.to_vec()
+        };
         for column in key_columns.iter().map(|&index| &columns[index]) {
             // With part of the key missing, compaction would treat different rows as one.
             let unknown = format!(
@@ -131,16 +129,15 @@ impl TableRules {
             ));
         }
 
-        let (mut fields, mut slots) = (Vec::<Field>::new(), Vec::new());
+        let mut fields = Vec::<Field>::new();
+        let mut slots = Vec::new();
         for (index, column) in columns.iter().enumerate() {
             let Some(schema) = &column.schema else {
                 continue;
             };
             if self.columns.includes(&format!("{id}.{}", column.name))? {
-                let (name, (schema, mask)) = (
-                    self.field_names.field(&column.name),
-                    self.mapped(&id, column, schema)?,
-                );
+                let name = self.field_names.field(&column.name);
+                let (schema, mask) = self.mapped(&id, column, schema)?;
                 if self.field_names != NameAdjustment::None
                     && fields.iter().any(|field| field.name == name)
                 {
@@ -228,11 +225,9 @@ impl TableRules {
         column: &Column,
         original: &SchemaRef,
     ) -> Result<(SchemaRef, Option<Mask>)> {
-        let (name, mut schema, mut chosen) = (
-            format!("{id}.{}", column.name),
-            Schema::clone(original),
-            None,
-        );
+        let name = format!("{id}.{}", column.name);
+        let mut schema = Schema::clone(original);
+        let mut chosen = None;
         for (patterns, mask) in &self.masks {
             if chosen.is_some() || !patterns.matches(&name)? {
                 continue;
@@ -265,10 +260,8 @@ impl TableRules {
                 .typed_types
                 .matches(&format!("{id}.{}", column.type_name))?
         {
-            let (length, scale) = (
-                column.length.map(|it| it.to_string()),
-                column.scale.map(|it| it.to_string()),
-            );
+            let length = column.length.map(|it| it.to_string());
+            let scale = column.scale.map(|it| it.to_string());
             let facts = [
                 ("type", Some(column.type_name.to_uppercase())),
                 ("length", length),

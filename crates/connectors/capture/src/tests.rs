@@ -216,7 +216,8 @@ fn a_delete_without_its_old_row_is_not_treated_as_a_truncate() {
     let Value::Struct(event) = delete.value.value else {
         panic!("an event is a struct")
     };
-    let (schema, mut values) = (event.schema().clone(), event.into_values());
+    let schema = event.schema().clone();
+    let mut values = event.into_values();
     values[schema.index_of("before").unwrap()] = Value::Null;
     delete.value.value = ottla_connect_api::Struct::new(schema, values).into();
     for (mode, wanted) in [

@@ -34,10 +34,8 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     pub(crate) fn new(topic: String) -> Transactions {
-        let (text, long) = (
-            |name| field(name, Type::String, false),
-            |name| field(name, Type::Int64, false),
-        );
+        let text = |name| field(name, Type::String, false);
+        let long = |name| field(name, Type::Int64, false);
         let block = named_struct_schema(
             "event.block",
             vec![

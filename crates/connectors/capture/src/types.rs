@@ -307,10 +307,8 @@ pub fn epoch_days(year: i32, month: u8, day: u8) -> i64 {
 
 /// Appends `T`, the time of day and `Z`.
 fn push_time(text: &mut String, micros: i64, precision: u8) {
-    let (seconds, fraction) = (
-        micros.rem_euclid(DAY_MICROS) / 1_000_000,
-        micros.rem_euclid(1_000_000),
-    );
+    let seconds = micros.rem_euclid(DAY_MICROS) / 1_000_000;
+    let fraction = micros.rem_euclid(1_000_000);
     for (before, number) in [
         ('T', seconds / 3600),
         (':', seconds / 60 % 60),

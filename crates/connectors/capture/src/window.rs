@@ -134,7 +134,8 @@ impl OpenWindow {
                     .map(|place| &row[place]),
             )
         };
-        let (old_name, new_name) = (old.map(name), new.map(name));
+        let old_name = old.map(name);
+        let new_name = new.map(name);
         if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
             self.put(name, RowChange::Superseded);
         }

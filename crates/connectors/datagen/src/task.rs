@@ -175,7 +175,8 @@ impl SourceTask for Task {
         } else {
             tokio::task::yield_now().await;
         }
-        let (mut batch, mut bytes) = (SourceBatch::default(), 0);
+        let mut batch = SourceBatch::default();
+        let mut bytes = 0;
         while self.due <= Instant::now()
             && !self.is_done()
             && batch.records.len() < BATCH_RECORDS

@@ -134,10 +134,8 @@ pub fn format_extended_year(since: SignedDuration) -> String {
 
 /// Prints a time, which in MySQL and in an interval may be negative or longer than a day.
 pub fn format_time(time: SignedDuration) -> String {
-    let (sign, length) = (
-        if time.is_negative() { "-" } else { "" },
-        time.unsigned_abs(),
-    );
+    let sign = if time.is_negative() { "-" } else { "" };
+    let length = time.unsigned_abs();
     let seconds = length.as_secs();
     let fraction = format!(".{:09}", length.subsec_nanos());
     format!(

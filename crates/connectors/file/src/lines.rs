@@ -96,7 +96,8 @@ mod tests {
     use super::*;
 
     fn split_in_chunks(bytes: &[u8], piece: usize) -> Result<(Vec<String>, u64)> {
-        let (mut lines, mut found) = (Lines::from_position(0), Vec::new());
+        let mut lines = Lines::from_position(0);
+        let mut found = Vec::new();
         for piece in bytes.chunks(piece) {
             lines.push(piece);
             while let Some(line) = lines.next()? {

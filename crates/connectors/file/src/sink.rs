@@ -128,7 +128,8 @@ impl Task {
         };
         let named = path.clone();
         let is_in_place = move |file: &File| -> io::Result<bool> {
-            let (path, opened) = (Path::new(&*named), file.metadata()?);
+            let path = Path::new(&*named);
+            let opened = file.metadata()?;
             Ok(!opened.is_file()
                 || path
                     .metadata()
@@ -137,7 +138,8 @@ impl Task {
         if !self.with_file(is_in_place).await? {
             self.sync().await?;
             let (file, is_torn) = self.with_file(move |_| open(Path::new(&*path))).await?;
-            (self.file, self.is_torn) = (Arc::new(file), is_torn);
+            self.file = Arc::new(file);
+            self.is_torn = is_torn;
         }
         Ok(())
     }
@@ -155,7 +157,8 @@ impl Task {
                 }
             })
             .await;
-        (self.is_synced, self.has_failed_sync) = (synced.is_ok(), synced.is_err());
+        self.is_synced = synced.is_ok();
+        self.has_failed_sync = synced.is_err();
         synced
     }
 }

@@ -76,7 +76,8 @@ impl SourceConnector for FileSource {
             .as_deref()
             .and_then(|path| offsets.get(&partition(path)));
         let lines = Lines::from_position(stored.map_or(Ok(0), position)?);
-        let (topic, batch_size) = (config.string("topic").into(), config.count("batch.size"));
+        let topic = config.string("topic").into();
+        let batch_size = config.count("batch.size");
         Ok(Box::new(Task {
             path,
             file: None,
@@ -243,7 +244,9 @@ impl Task {
             self.lines.push(&read_stdin_chunk().await);
             return Ok(());
         };
-        let (open, at, tail) = (self.file.take(), self.lines.end(), self.tail.clone());
+        let open = self.file.take();
+        let at = self.lines.end();
+        let tail = self.tail.clone();
         // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
         match run_blocking(move || read_chunk(&path, open, at, &tail, bytes))
@@ -251,7 +254,8 @@ impl Task {
             .map_err(ConnectError::failed)?
         {
             ReadResult::Bytes(file, bytes) => {
-                (self.file, self.is_missing) = (Some(file), false);
+                self.file = Some(file);
+                self.is_missing = false;
                 self.tail = bytes[bytes.len().saturating_sub(TAIL_BYTES)..].to_vec();
                 if bytes.len() > reread_byte_count(at) {
                     self.lines.push(&bytes[reread_byte_count(at)..]);
@@ -267,7 +271,8 @@ impl Task {
                 ));
             }
             ReadResult::Replaced => {
-                (self.lines, self.tail) = (Lines::from_position(0), Vec::new());
+                self.lines = Lines::from_position(0);
+                self.tail = Vec::new();
                 self.context.warn(&format!(
                     "{} was truncated or replaced after byte {at}; the task reads it from its \
                      start",
@@ -281,7 +286,8 @@ impl Task {
     }
 
     fn take_lines(&mut self) -> Result<Vec<Record>> {
-        let (schema, mut records) = (Schema::shared(Type::String, false), Vec::new());
+        let schema = Schema::shared(Type::String, false);
+        let mut records = Vec::new();
         while records.len() < self.batch_size {
             match self.lines.next() {
                 Ok(Some(line)) => records.push(Record::new(
@@ -304,7 +310,8 @@ impl Task {
     }
 
     async fn next_batch(&mut self) -> Result<SourceBatch> {
-        let (mut batch, before) = (SourceBatch::default(), self.lines.position());
+        let mut batch = SourceBatch::default();
+        let before = self.lines.position();
         batch.records = self.take_lines()?;
         if batch.records.is_empty() {
             self.read().await?;
@@ -414,7 +421,8 @@ mod tests {
     #[tokio::test]
     async fn a_file_that_is_late_rotated_or_truncated_loses_no_line() {
         let folder = tempfile::tempdir().expect("a directory");
-        let (path, old) = (folder.path().join("in"), folder.path().join("in.1"));
+        let path = folder.path().join("in");
+        let old = folder.path().join("in.1");
         let mut task = start(&path, Offsets::default()).await;
         assert_eq!(task.poll().await, Ok(SourceBatch::default()));
         std::fs::write(&path, "first\n").expect("written");

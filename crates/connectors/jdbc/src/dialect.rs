@@ -76,7 +76,9 @@ impl TableId {
 
     /// Splits a string at the dots that are not between double quotes or backticks.
     pub fn parse(text: &str) -> TableId {
-        let (mut parts, mut part, mut quote) = (Vec::new(), String::new(), None);
+        let mut parts = Vec::new();
+        let mut part = String::new();
+        let mut quote = None;
         let mut characters = text.chars().peekable();
         while let Some(character) = characters.next() {
             match (character, quote) {

@@ -157,13 +157,11 @@ impl BatchTask {
 
     fn next_batch(&mut self, records: &[SinkRecord]) -> Result<Batch> {
         let state = &self.state;
-        let (mut batch, mut bytes) = (
-            Batch {
-                end: state.progress.done.len(),
-                ..Batch::default()
-            },
-            0,
-        );
+        let mut batch = Batch {
+            end: state.progress.done.len(),
+            ..Batch::default()
+        };
+        let mut bytes = 0;
         let half = state.halves.last().unwrap_or(&usize::MAX);
         let size = state.batch_size.min(*half);
         while let Some(record) = records.get(batch.end).filter(|_| batch.items.len() < size) {
@@ -271,7 +269,8 @@ impl BatchTask {
             is_retried,
             retry_after,
         } = failure;
-        let (state, settings) = (&mut self.state, &self.settings);
+        let state = &mut self.state;
+        let settings = &self.settings;
         let tolerates = settings.on_error != OnBadRecord::Fail;
         let may_reject = match cause {
             Cause::Server => false,
@@ -281,7 +280,8 @@ impl BatchTask {
 
         if count > 1 && (may_reject || cause == Cause::Limit) {
             if cause == Cause::Limit {
-                (state.batch_size, state.successes) = (count.div_ceil(2), 0);
+                state.batch_size = count.div_ceil(2);
+                state.successes = 0;
                 self.context.warn(&format!(
                     "{error}; halving the batch of {count} records; lower the batch size"
                 ));

@@ -64,11 +64,9 @@ impl Client {
                 env!("CARGO_PKG_VERSION")
             )));
         let mut request = Request::new(body);
-        (
-            *request.method_mut(),
-            *request.uri_mut(),
-            *request.headers_mut(),
-        ) = (method, url, headers);
+        *request.method_mut() = method;
+        *request.uri_mut() = url;
+        *request.headers_mut() = headers;
         match self.0.send(request).await {
             Ok(response) => {
                 let (head, body) = response.into_parts();

@@ -73,10 +73,8 @@ mod tests {
 
     #[tokio::test]
     async fn exhausted_retries_fail_the_task() {
-        let (mut retries, context) = (
-            Retries::new(1, Duration::ZERO),
-            Context::new("c", Some(0), |_| {}),
-        );
+        let mut retries = Retries::new(1, Duration::ZERO);
+        let context = Context::new("c", Some(0), |_| {});
         assert_eq!(
             retries
                 .after(ConnectError::retriable("away"), None, &context)

@@ -133,7 +133,8 @@ pub(crate) fn is_from_zombie(headers: &[RecordHeader], place: i64, newest: &mut 
 }
 
 pub(crate) fn read_runs(mut bytes: &[u8]) -> Option<Vec<OffsetRun>> {
-    let (bytes, mut runs) = (&mut bytes, Vec::new());
+    let bytes = &mut bytes;
+    let mut runs = Vec::new();
     while !bytes.is_empty() {
         let run = OffsetRun {
             from: offset(bytes)?,
@@ -152,7 +153,8 @@ pub(crate) fn read_sync(
     mut value: &[u8],
     headers: &[RecordHeader],
 ) -> Option<(TopicPartition, Vec<OffsetRun>)> {
-    let (upstream, downstream) = (offset(&mut value)?, offset(&mut value)?);
+    let upstream = offset(&mut value)?;
+    let downstream = offset(&mut value)?;
     let runs = headers
         .iter()
         .find(|header| header.key == RUNS_HEADER)
@@ -181,7 +183,9 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     pub(crate) fn read(mut key: &[u8], mut value: &[u8]) -> Option<Checkpoint> {
-        let (group, partition, value) = (string(&mut key)?, partition(&mut key)?, &mut value);
+        let group = string(&mut key)?;
+        let partition = partition(&mut key)?;
+        let value = &mut value;
         value
             .try_get_i16()
             .ok()
@@ -199,7 +203,8 @@ impl Checkpoint {
     }
 
     pub(crate) fn record(&self, topic: &str) -> Record {
-        let (mut key, mut value) = (Vec::new(), VERSION.to_be_bytes().to_vec());
+        let mut key = Vec::new();
+        let mut value = VERSION.to_be_bytes().to_vec();
         put_string(&mut key, &self.group);
         key.extend(sync_key(&self.partition));
         value.put_i64(self.offsets.upstream);
@@ -210,7 +215,8 @@ impl Checkpoint {
 }
 
 pub(crate) fn heartbeat(topic: &str, source: &str, target: &str, timestamp: i64) -> Record {
-    let (mut key, mut value) = (Vec::new(), VERSION.to_be_bytes().to_vec());
+    let mut key = Vec::new();
+    let mut value = VERSION.to_be_bytes().to_vec();
     put_string(&mut key, source);
     put_string(&mut key, target);
     value.put_i64(timestamp);
@@ -225,7 +231,8 @@ fn record(topic: &str, key: Vec<u8>, value: Vec<u8>, timestamp: i64) -> Record {
         )
     };
     let mut record = Record::new(topic, data(key), data(value));
-    (record.partition, record.timestamp) = (Some(0), Some(timestamp));
+    record.partition = Some(0);
+    record.timestamp = Some(timestamp);
     record
 }
 
@@ -313,8 +320,8 @@ mod tests {
                 count: 2,
             },
         ];
-        let (partition, (value, header)) =
-            (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
+        let partition = TopicPartition::new("t", 1);
+        let (value, header) = sync_value(&runs).unwrap();
         let key = sync_key(&partition);
         assert_eq!(
             (&key[..], &value[..]),

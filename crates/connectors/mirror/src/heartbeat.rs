@@ -96,7 +96,8 @@ impl SourceTask for Task {
             return Ok(batch);
         };
         self.due = Instant::now() + interval;
-        let (source, target) = (self.flow.alias(Side::Source), self.flow.alias(Side::Target));
+        let source = self.flow.alias(Side::Source);
+        let target = self.flow.alias(Side::Target);
         batch.records.push(heartbeat(
             HEARTBEATS,
             source,

@@ -70,7 +70,8 @@ impl Policy {
             return false;
         }
         // An alias may contain the separator, so the name is not split at it.
-        let (separator, prefix) = (&self.separator, format!("{cluster}{}", self.separator));
+        let separator = &self.separator;
+        let prefix = format!("{cluster}{}", self.separator);
         self.has_prefix(topic)
             && (topic.starts_with(&prefix) || topic.contains(&format!("{separator}{prefix}")))
     }

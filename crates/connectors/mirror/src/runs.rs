@@ -85,7 +85,8 @@ impl OffsetRuns {
     /// Evicts every other run in the older half. Affected groups fall back to the preceding run.
     pub(crate) fn limit(&mut self, limit: usize) {
         while self.0.len() > limit.max(MIN_RUNS) {
-            let (half, mut index) = (self.0.len() / 2, 0..);
+            let half = self.0.len() / 2;
+            let mut index = 0..;
             self.0.retain(|_| {
                 index
                     .next()
@@ -232,10 +233,8 @@ mod tests {
     }
 
     fn any_step() -> impl Strategy<Value = Step> {
-        let (unnoted, java) = (
-            (1..20usize).prop_map(Step::Unnoted),
-            (1..20usize).prop_map(Step::Java),
-        );
+        let unnoted = (1..20usize).prop_map(Step::Unnoted);
+        let java = (1..20usize).prop_map(Step::Java);
         prop_oneof![30 => synced_step(), 5 => unnoted, 5 => java, 1 => Just(Step::TargetMadeAgain)]
     }
 

@@ -78,7 +78,8 @@ impl Window {
 
     /// Returns the values of the samples that have not expired, and the time that they cover.
     fn recent(&self, now: Instant) -> (Stats, Duration) {
-        let (mut recent, mut covered) = (Stats::default(), SAMPLE_DURATION);
+        let mut recent = Stats::default();
+        let mut covered = SAMPLE_DURATION;
         for (began, sample) in self
             .samples
             .iter()
@@ -152,13 +153,11 @@ mod tests {
     use super::*;
 
     fn read(window: &Window, now: Instant) -> String {
-        let (gauge, mut lines) = (
-            Gauge {
-                name: "x",
-                help: "",
-            },
-            Vec::new(),
-        );
+        let gauge = Gauge {
+            name: "x",
+            help: "",
+        };
+        let mut lines = Vec::new();
         let mut report = |gauge: Gauge<'_>, _: &[(&str, &str)], value: f64| {
             lines.push(format!("{}={value}", gauge.name))
         };
@@ -169,8 +168,9 @@ mod tests {
 
     #[test]
     fn old_values_leave_the_window_and_the_last_one_stays() {
-        let (mut window, start, mut timestamps) =
-            (Window::default(), Instant::now(), Stats::default());
+        let mut window = Window::default();
+        let start = Instant::now();
+        let mut timestamps = Stats::default();
         let after = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(read(&window, start), "x_count=0 x_rate=0");
         [100.0, 700.0]

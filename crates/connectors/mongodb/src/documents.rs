@@ -122,7 +122,9 @@ pub(crate) fn parse_pipeline(text: &str) -> Result<Vec<Document>> {
 /// Returns the unquoted tokens of a JSON document, such as numbers, with their offsets.
 fn unquoted_tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_in_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
-    let (bytes, mut at, mut is_quoted) = (text.as_bytes(), 0, false);
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    let mut is_quoted = false;
     std::iter::from_fn(move || {
         loop {
             match bytes.get(at)? {
@@ -145,7 +147,8 @@ fn unquoted_tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
 
 /// Wraps the bare `NaN` and `Infinity` that Java's driver writes as Extended JSON doubles.
 fn with_wrapped_doubles(text: &str) -> String {
-    let (mut json, mut done) = (String::new(), 0);
+    let mut json = String::new();
+    let mut done = 0;
     for (start, word) in
         unquoted_tokens(text).filter(|(_, word)| ["NaN", "Infinity", "-Infinity"].contains(word))
     {

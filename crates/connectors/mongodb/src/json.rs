@@ -140,7 +140,8 @@ impl Writer {
 
     fn nested(&mut self, [open, close]: [char; 2], members: impl FnOnce(&mut Writer)) {
         self.out.push(open);
-        (self.depth, self.is_empty) = (self.depth + 1, true);
+        self.depth = self.depth + 1;
+        self.is_empty = true;
         members(self);
         self.depth -= 1;
         if !self.is_empty {
@@ -189,7 +190,8 @@ impl Writer {
             self.out.extend(["\"", text, "\""]);
             return;
         }
-        let (quoted, mut done) = (serde_json::Value::from(text).to_string(), 0);
+        let quoted = serde_json::Value::from(text).to_string();
+        let mut done = 0;
         if self.form.escapes_as_java {
             for found in UNPRINTABLE.find_iter(&quoted) {
                 self.out += &quoted[done..found.start()];

@@ -232,7 +232,8 @@ impl Task {
         (database, collection): Namespace<'_>,
         statements: &[Statement],
     ) -> Result<(usize, Option<ConnectError>)> {
-        let ((command, list), mut bytes) = (statements[0].command, 0);
+        let (command, list) = statements[0].command;
+        let mut bytes = 0;
         let fits = |statement: &&Statement| {
             bytes += statement.bytes + 8;
             statement.command.0 == command && bytes <= MAX_BYTES + 8

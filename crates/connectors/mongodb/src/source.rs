@@ -438,11 +438,9 @@ impl RecordBuilder {
                 .and_then(|it| it.get_str(key).ok())
                 .or(self.config.optional(setting))
         };
-        let (database, collection, separator) = (
-            part("db", "database")?,
-            part("coll", "collection"),
-            self.config.string("topic.separator"),
-        );
+        let database = part("db", "database")?;
+        let collection = part("coll", "collection");
+        let separator = self.config.string("topic.separator");
         let mapped = |key: &str| self.topics.get_str(key).ok();
         let middle = match (
             collection.and_then(|name| mapped(&format!("{database}.{name}"))),

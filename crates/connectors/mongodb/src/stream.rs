@@ -129,13 +129,16 @@ impl Stream {
 
     /// Closes the server's cursor. The stream later resumes from the token.
     pub(crate) fn close(&mut self) {
-        (self.cursor, self.partial) = (None, None);
+        self.cursor = None;
+        self.partial = None;
     }
 
     pub(crate) async fn restart_from_now(&mut self) -> Result<()> {
         self.close();
-        (self.token, self.request.options.start_at_operation_time) = (None, None);
-        (self.has_lost_history, self.resumes_by_time) = (false, false);
+        self.token = None;
+        self.request.options.start_at_operation_time = None;
+        self.has_lost_history = false;
+        self.resumes_by_time = false;
         self.open().await
     }
 
@@ -169,8 +172,8 @@ impl Stream {
             is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some()
         }) {
             let mut options = ChangeStreamOptions::default();
-            (options.start_after, options.max_await_time) =
-                (Some(resume_token(&token)?), Some(MAX_AWAIT_TIME));
+            options.start_after = Some(resume_token(&token)?);
+            options.max_await_time = Some(MAX_AWAIT_TIME);
             let outcome = match self
                 .aggregate(options, vec![doc! {"$project": {"_id": 1}}])
                 .await?
@@ -193,7 +196,8 @@ impl Stream {
         options: ChangeStreamOptions,
         pipeline: Vec<Document>,
     ) -> Result<Result<Cursor, Error>> {
-        let (connection, client) = (&self.connection, &self.connection.client);
+        let connection = &self.connection;
+        let client = &self.connection.client;
         let answer = match &self.request.scope {
             Scope::Deployment => {
                 connection

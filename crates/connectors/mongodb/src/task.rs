@@ -95,11 +95,9 @@ impl<F: Format> Task<F> {
         stream: Stream,
         context: Context,
     ) -> Result<Box<dyn SourceTask>> {
-        let (is_transactional, rereads, losses) = (
-            context.exactly_once,
-            SnapshotRequests::new(context.clone()),
-            LossRecorder(context),
-        );
+        let is_transactional = context.exactly_once;
+        let rereads = SnapshotRequests::new(context.clone());
+        let losses = LossRecorder(context);
         let mut task = Task {
             format,
             plan,
@@ -140,8 +138,10 @@ impl<F: Format> Task<F> {
     /// Lists collections of one `type`. Skips excluded databases, where the user may lack
     /// permission.
     async fn list(&mut self, kind: &str) -> Result<Vec<Namespace>> {
-        let (scope, connection) = (&self.stream.request.scope, &self.stream.connection);
-        let (databases, mut found) = (scope.databases(connection).await?, Vec::new());
+        let scope = &self.stream.request.scope;
+        let connection = &self.stream.connection;
+        let databases = scope.databases(connection).await?;
+        let mut found = Vec::new();
         for database in databases {
             let is_captured = self.format.captures_database(&database)?;
             if is_captured {
@@ -217,7 +217,8 @@ impl<F: Format> Task<F> {
                 self.losses.time_series(&namespace);
             }
         }
-        let (collections, views) = (self.list("collection").await?, self.list("view").await?);
+        let collections = self.list("collection").await?;
+        let views = self.list("view").await?;
         self.format.check_names(&collections, &views)
     }
 
@@ -251,7 +252,8 @@ impl<F: Format> Task<F> {
             }
             Err(error) => return Err(error),
         };
-        let (bytes, is_last) = (copied.read.bytes, copied.is_last);
+        let bytes = copied.read.bytes;
+        let is_last = copied.is_last;
         self.rereads.count();
         self.format.copied(copied, out)?;
         self.copy = (!is_last).then_some(copy);
@@ -290,7 +292,9 @@ impl<F: Format> Task<F> {
         {
             self.rereads.fail(error.to_string());
         }
-        let (mut records, mut bytes, start) = (Vec::new(), 0, Instant::now());
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let start = Instant::now();
         if self.copy.is_none() && self.plan.follows {
             records.extend(self.format.heartbeat());
         }

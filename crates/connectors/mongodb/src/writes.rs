@@ -149,16 +149,15 @@ fn parse_choice<T: Copy>(
 
 impl Strategy {
     pub(crate) fn new(config: &Config) -> Result<Strategy, Problem> {
-        let (id, model) = (
-            parse_choice(config, ID_STRATEGY, &ID_STRATEGIES)?,
-            parse_choice(config, WRITE_STRATEGY, &WRITE_MODELS)?,
-        );
+        let id = parse_choice(config, ID_STRATEGY, &ID_STRATEGIES)?;
+        let model = parse_choice(config, WRITE_STRATEGY, &WRITE_MODELS)?;
         let list = if id == IdStrategy::PartialKey {
             KEY_FIELDS
         } else {
             VALUE_FIELDS
         };
-        let (fields, deletes) = (config.list(list).to_vec(), config.boolean(DELETES));
+        let fields = config.list(list).to_vec();
+        let deletes = config.boolean(DELETES);
         if matches!(id, IdStrategy::PartialKey | IdStrategy::PartialValue)
             && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*'])))
         {

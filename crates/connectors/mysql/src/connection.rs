@@ -80,7 +80,8 @@ impl Options {
 
     /// Connects and logs in. The connection's character set is utf8mb4.
     pub(crate) async fn connect(&self) -> Result<Conn> {
-        let (options, doing) = (self.clone(), format!("cannot connect to {self}"));
+        let options = self.clone();
+        let doing = format!("cannot connect to {self}");
         let tls = tokio::task::spawn_blocking(move || options.tls_options())
             .await
             .map_err(ConnectError::failed)??;

@@ -299,10 +299,8 @@ impl Server {
             .map_or(("", uri.username()), |password| (uri.username(), password));
         self.user = self.user.take().or(decoded(user));
         self.password = self.password.take().or(decoded(password));
-        (self.host, self.port) = (
-            uri.host_str()?.trim_matches(['[', ']']).to_owned(),
-            uri.port().unwrap_or(PORT),
-        );
+        self.host = uri.host_str()?.trim_matches(['[', ']']).to_owned();
+        self.port = uri.port().unwrap_or(PORT);
         self.database = Some(uri.path().trim_matches('/'))
             .filter(|path| !path.is_empty())
             .map_or(Ok(0), str::parse)

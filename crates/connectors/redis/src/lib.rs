@@ -147,7 +147,9 @@ impl Task {
         records: &[SinkRecord],
         mut foreign: HashSet<Vec<u8>>,
     ) -> Result<(Pipeline, Vec<usize>)> {
-        let (mut pipeline, mut owners, layout) = (Pipeline::new(), Vec::new(), &self.layout);
+        let mut pipeline = Pipeline::new();
+        let mut owners = Vec::new();
+        let layout = &self.layout;
         if layout.is_atomic {
             pipeline.cmd("MULTI");
         }
@@ -200,7 +202,8 @@ impl Task {
             if self.layout.is_atomic
                 && let Some(Value::Array(results)) = replies.last_mut()
             {
-                (replies, has_run) = (std::mem::take(results), true);
+                replies = std::mem::take(results);
+                has_run = true;
             }
             let replicated = connection.wait_for_replicas(&self.server).await;
             if has_run && replicated.is_ok() {

@@ -96,7 +96,8 @@ impl Object {
             .collect::<Vec<_>>()
             .join(",");
         if escape(&fields).len() > MAX_FIELDS_BYTES {
-            (fields, limit) = ("FIELDS(ALL)".to_owned(), limit.min(MAX_ROWS_OF_ALL_FIELDS));
+            fields = "FIELDS(ALL)".to_owned();
+            limit = limit.min(MAX_ROWS_OF_ALL_FIELDS);
         }
         // Timestamps have second precision, so the current second may still get rows with lower
         // ids.
@@ -130,10 +131,8 @@ impl Object {
         {
             (Some(value), _) => Ok(value),
             (None, Some(context)) => {
-                let (problem, fix) = (
-                    "a value does not fit its type, so it is null",
-                    format!("{UNFIT_HINT}, and reset the offsets"),
-                );
+                let problem = "a value does not fit its type, so it is null";
+                let fix = format!("{UNFIT_HINT}, and reset the offsets");
                 context.record(
                     &Discrepancy::new("unconvertible-value", &self.name, problem, fix)
                         .in_column(name),
@@ -142,7 +141,8 @@ impl Object {
                 Ok(Value::Null)
             }
             (None, None) => {
-                let (object, found) = (&self.name, excerpt(&row[name].to_string()));
+                let object = &self.name;
+                let found = excerpt(&row[name].to_string());
                 Err(ConnectError::failed(format!(
                     "The field {name} of the {object} {id} does not fit its type: {found}; \
                      {UNFIT_HINT}"

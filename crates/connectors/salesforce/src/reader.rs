@@ -136,10 +136,8 @@ impl Reader {
         if let Ok(reply) = timeout(WARN_AFTER, &mut request).await {
             return reply;
         }
-        let (silence, limit) = (
-            WARN_AFTER.as_millis(),
-            self.config.millis("connection.timeout").as_millis(),
-        );
+        let silence = WARN_AFTER.as_millis();
+        let limit = self.config.millis("connection.timeout").as_millis();
         self.context.warn(&format!(
             "Salesforce has not answered for {silence} ms; waiting up to connection.timeout, \
              {limit} ms"
@@ -149,11 +147,10 @@ impl Reader {
 
     /// Sends a request within the org's API limit, and retries while Salesforce is unavailable.
     async fn get(&mut self, path: &str) -> Result<Reply> {
-        let (backoff, percent) = (
-            self.config.millis("salesforce.api.limit.backoff.ms"),
-            self.config.count("salesforce.api.usage.max.percent"),
-        );
-        let (mut retries, mut failing_since) = (Retries::new(usize::MAX, INITIAL_BACKOFF), None);
+        let backoff = self.config.millis("salesforce.api.limit.backoff.ms");
+        let percent = self.config.count("salesforce.api.usage.max.percent");
+        let mut retries = Retries::new(usize::MAX, INITIAL_BACKOFF);
+        let mut failing_since = None;
         loop {
             if let Some((used, limit)) = self
                 .session
@@ -310,7 +307,8 @@ impl Reader {
             .object
             .as_ref()
             .expect("rows come from the query of an object");
-        let (mut batch, mut last) = (SourceBatch::default(), None);
+        let mut batch = SourceBatch::default();
+        let mut last = None;
         for row in rows {
             let (position, fields) = object.row(row, ledger)?;
             let key = Data::new(Schema::shared(Type::String, false), position.id.clone());

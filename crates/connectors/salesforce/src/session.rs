@@ -69,14 +69,12 @@ impl Session {
                 claims: json!({"iss": client_id, "sub": needed("salesforce.username")?, "aud": audience}),
             }
         } else {
-            let (grant_type, password) = (
-                kind.to_lowercase(),
-                [
-                    config.string("salesforce.password"),
-                    config.string("salesforce.password.token"),
-                ]
-                .concat(),
-            );
+            let grant_type = kind.to_lowercase();
+            let password = [
+                config.string("salesforce.password"),
+                config.string("salesforce.password.token"),
+            ]
+            .concat();
             let mut fields = vec![
                 ("grant_type", &*grant_type),
                 ("client_id", client_id),
@@ -159,8 +157,9 @@ impl Session {
                 password,
                 claims,
             } => {
-                let (keystore, password, mut claims) =
-                    (keystore.clone(), password.clone(), claims.clone());
+                let keystore = keystore.clone();
+                let password = password.clone();
+                let mut claims = claims.clone();
                 claims["exp"] = json!(self.now().as_second() + ASSERTION_SECONDS);
                 let sign = move || {
                     let store = std::fs::read(&keystore)
@@ -239,7 +238,8 @@ pub(crate) fn error_code(reply: &Reply) -> String {
 }
 
 pub(crate) fn response_error(reply: &Reply) -> ConnectError {
-    let (code, json) = (error_code(reply), reply.json());
+    let code = error_code(reply);
+    let json = reply.json();
     // Keep only the last line, because the earlier lines echo the query.
     let detail = format!(
         "{code} {}",

@@ -45,8 +45,8 @@ pub(crate) async fn write(
     outcomes: &mut [Outcome],
 ) -> Result<()> {
     // The indexes of the pending operations, and the maximum number per request.
-    let (mut open, mut limit): (Vec<usize>, _) =
-        ((0..operations.len()).collect(), operations.len());
+    let mut open: Vec<usize> = (0..operations.len()).collect();
+    let mut limit = operations.len();
     let mut retries = cluster.retries;
     while !open.is_empty() {
         let sent = &open[..limit.min(open.len())];
@@ -77,7 +77,9 @@ pub(crate) async fn write(
                 "the body does not have a result for each document; check connection.url",
             )));
         };
-        let (mut again, mut delayed, mut failure) = (Vec::new(), HashSet::new(), None);
+        let mut again = Vec::new();
+        let mut delayed = HashSet::new();
+        let mut failure = None;
         for (&place, item) in sent.iter().zip(items) {
             let operation = &operations[place];
             match outcome(operation, item) {
@@ -116,22 +118,18 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         .as_object()
         .and_then(|item| item.values().next())
         .unwrap_or(&Value::Null);
-    let (status, error) = (
-        result["status"]
-            .as_u64()
-            .and_then(|status| u16::try_from(status).ok())
-            .unwrap_or(0),
-        &result["error"],
-    );
+    let status = result["status"]
+        .as_u64()
+        .and_then(|status| u16::try_from(status).ok())
+        .unwrap_or(0);
+    let error = &result["error"];
     if error.is_null()
         && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete))
     {
         return Ok(Outcome::Written);
     }
-    let (kind, reason) = (
-        error["type"].as_str().unwrap_or_default(),
-        error["reason"].as_str().unwrap_or_default(),
-    );
+    let kind = error["type"].as_str().unwrap_or_default();
+    let reason = error["reason"].as_str().unwrap_or_default();
     let message = format!(
         "the index {} refused a document with {status}: {}",
         operation.address.0,

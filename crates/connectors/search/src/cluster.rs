@@ -149,7 +149,8 @@ impl Cluster {
                     .map_err(ConnectError::failed)?;
             }
         }
-        let (body, mut retries) = (Bytes::from(body), self.retries);
+        let body = Bytes::from(body);
+        let mut retries = self.retries;
         loop {
             let (error, asked) = match self
                 .client

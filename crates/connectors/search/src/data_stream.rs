@@ -31,7 +31,8 @@ pub(crate) async fn find_new_events(
     operations: &[Operation],
     outcomes: &mut [Outcome],
 ) -> Result<Vec<(usize, Operation)>> {
-    let (mut new_events, mut conflicts) = (Vec::new(), Vec::new());
+    let mut new_events = Vec::new();
+    let mut conflicts = Vec::new();
     for (at, operation) in operations.iter().enumerate() {
         let Outcome::Conflict { index, .. } = &outcomes[at] else {
             continue;
@@ -101,9 +102,11 @@ async fn read_documents(
             .context("Cannot compare records with the documents that have their ids"));
     }
 
-    let (found, mut documents) = (reply.json(), HashMap::new());
+    let found = reply.json();
+    let mut documents = HashMap::new();
     for (at, &location) in locations.iter().enumerate() {
-        let (source, error) = (&found["docs"][at]["_source"], &found["docs"][at]["error"]);
+        let source = &found["docs"][at]["_source"];
+        let error = &found["docs"][at]["error"];
         if source.is_object() {
             documents.insert(location.clone(), source.clone());
         } else if !error.is_null() && error["type"] != "security_exception" {

@@ -179,7 +179,9 @@ pub(crate) fn choose_encoding(
         (None, Type::Array(items)) => choose_encoding(name, items, mapped, may_map),
         (None, Type::Struct(fields)) => {
             let may_map = may_map && !mapped.iter().any(|it| governs_new_fields(it));
-            let (mut forms, mut missing, mut kept) = (Vec::new(), Map::new(), Vec::new());
+            let mut forms = Vec::new();
+            let mut missing = Map::new();
+            let mut kept = Vec::new();
             for field in fields {
                 let inner: Vec<&Value> = mapped
                     .iter()

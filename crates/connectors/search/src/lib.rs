@@ -31,7 +31,8 @@ use crate::settings::{Flavor, Settings};
 use crate::task::SearchTask;
 
 pub fn plugins() -> Vec<Plugin> {
-    let (confluent, aiven) = (Flavor::Confluent, Flavor::Aiven);
+    let confluent = Flavor::Confluent;
+    let aiven = Flavor::Aiven;
     vec![
         Plugin::sink(
             "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",

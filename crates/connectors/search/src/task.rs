@@ -134,7 +134,9 @@ impl SearchTask {
         place: usize,
         pending: &mut PendingOperations,
     ) -> Result<()> {
-        let (settings, cluster, record) = (&self.settings, &mut self.cluster, &given.record);
+        let settings = &self.settings;
+        let cluster = &mut self.cluster;
+        let record = &given.record;
         if !self.indexes.contains_key(&record.topic) {
             if self.indexes.len() == MAX_KNOWN_TOPICS {
                 self.indexes.clear();
@@ -160,10 +162,8 @@ impl SearchTask {
             record_skipped_tombstone(given, deleting, &cluster.context);
             return Ok(());
         };
-        let (index, may_map) = (
-            known.name.clone(),
-            !settings.ignores_schema.includes(&record.topic),
-        );
+        let index = known.name.clone();
+        let may_map = !settings.ignores_schema.includes(&record.topic);
         let unprepared =
             |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
         if !known.is_prepared {
@@ -235,17 +235,16 @@ impl SearchTask {
 
     /// Returns each operation's outcome, and the error that has left some of them pending.
     async fn write(&mut self, operations: &[Operation]) -> (Vec<Outcome>, Result<()>) {
-        let (mut outcomes, limit) = (
-            vec![Outcome::Pending; operations.len()],
-            self.settings.batch_timeout,
-        );
+        let mut outcomes = vec![Outcome::Pending; operations.len()];
+        let limit = self.settings.batch_timeout;
         let late = |_| {
             Err(ConnectError::failed(format!(
                 "a batch was not written within flush.timeout.ms, {} ms",
                 limit.as_millis()
             )))
         };
-        let (mut start, mut result) = (0, Ok(()));
+        let mut start = 0;
+        let mut result = Ok(());
         while start < operations.len() && result.is_ok() {
             let end = start + self.batch_length(&operations[start..]);
             result = timeout(
@@ -322,7 +321,8 @@ impl SearchTask {
         }
         let (outcomes, result) = self.write(&operations).await;
         result?;
-        let (index, count) = (operations[0].address.0.clone(), operations.len());
+        let index = operations[0].address.0.clone();
+        let count = operations.len();
         let other_bytes: usize = self
             .waiting
             .values()
@@ -374,12 +374,11 @@ async fn fetch_document(
 #[async_trait]
 impl SinkTask for SearchTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let (context, on_malformed) = (self.cluster.context.clone(), self.settings.on_malformed);
-        let (mut pending, mut rejections, mut done) = (
-            PendingOperations::default(),
-            Vec::new(),
-            vec![true; records.len()],
-        );
+        let context = self.cluster.context.clone();
+        let on_malformed = self.settings.on_malformed;
+        let mut pending = PendingOperations::default();
+        let mut rejections = Vec::new();
+        let mut done = vec![true; records.len()];
         self.progress = PutProgress::default();
         for (place, record) in records.iter().enumerate() {
             match self.add(record, place, &mut pending).await {

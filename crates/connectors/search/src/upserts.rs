@@ -24,7 +24,8 @@ pub(crate) async fn find_clearing_updates(
         .enumerate()
         .filter(|(_, it)| !it.json_columns.is_empty())
         .collect();
-    let (mut clearing, mut unwritten) = (HashMap::new(), HashMap::<_, Vec<Value>>::new());
+    let mut clearing = HashMap::new();
+    let mut unwritten = HashMap::<_, Vec<Value>>::new();
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
         let wanted: Vec<Value> = some
             .iter()
@@ -38,10 +39,8 @@ pub(crate) async fn find_clearing_updates(
             let Ok(document) = serde_json::from_slice::<Value>(&operation.document) else {
                 continue;
             };
-            let (stored, earlier) = (
-                &found["docs"][number],
-                unwritten.entry(&operation.address).or_default(),
-            );
+            let stored = &found["docs"][number];
+            let earlier = unwritten.entry(&operation.address).or_default();
             // The user may lack the permission to read.
             let is_unknown = stored.is_null() || !stored["error"].is_null();
             let mut cleared = document.clone();
@@ -79,7 +78,8 @@ pub(crate) fn repeat_after_clearing(
     operations: &[Operation],
     outcomes: &[Outcome],
 ) -> Vec<(usize, Operation)> {
-    let (mut repeated, mut cleared) = (Vec::new(), HashSet::new());
+    let mut repeated = Vec::new();
+    let mut cleared = HashSet::new();
     for (at, operation) in operations.iter().enumerate() {
         if outcomes[at] != Outcome::Written {
             continue;

@@ -15,7 +15,8 @@ pub(crate) fn tables(connection: &Connection) -> Result<Vec<TableEntry>> {
     let sql = r"SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND type <> 'shadow' AND name NOT LIKE 'sqlite\_%' ESCAPE '\'";
     let mut statement = connection.prepare(sql)?;
     let entries = statement.query_map([], |row| {
-        let (name, word): (String, String) = (row.get(0)?, row.get(1)?);
+        let name: String = row.get(0)?;
+        let word: String = row.get(1)?;
         Ok(TableEntry {
             id: TableId::new(None, &name),
             kind: kind(&word),
@@ -43,8 +44,9 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
          FROM pragma_table_xinfo(?1) ORDER BY cid",
     )?;
     let columns = statement.query_map([id.name()], |row| {
-        let (declared, is_required, is_rowid): (String, bool, bool) =
-            (row.get(1)?, row.get(2)?, row.get(4)?);
+        let declared: String = row.get(1)?;
+        let is_required: bool = row.get(2)?;
+        let is_rowid: bool = row.get(4)?;
         let nullable = !is_required && !is_rowid;
         let column = Column::new(row.get::<_, String>(0)?, sql_type(&declared));
         Ok(Column {

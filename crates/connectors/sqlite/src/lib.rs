@@ -34,7 +34,8 @@ struct Options {
 
 impl Options {
     fn new(login: &ConnectOptions) -> Result<Options, String> {
-        let (address, mut parameters) = (&login.url.address, login.url.parameters.clone());
+        let address = &login.url.address;
+        let mut parameters = login.url.parameters.clone();
         let path = address
             .strip_prefix("file:")
             .map_or(address.clone(), |path| {
@@ -198,9 +199,10 @@ impl Session for SqliteSession {
     }
 
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
-        let (connection, sql) = (self.connection.clone(), sql.to_owned());
-        let ((columns_sender, columns), (sender, mut chunks)) =
-            (oneshot::channel(), mpsc::channel(1));
+        let connection = self.connection.clone();
+        let sql = sql.to_owned();
+        let (columns_sender, columns) = oneshot::channel();
+        let (sender, mut chunks) = mpsc::channel(1);
         spawn_blocking(move || {
             let end = read(&connection.lock(), &sql, columns_sender, &sender);
             let _ = sender.blocking_send(end.map(|()| Vec::new()).map_err(to_connect_error));
@@ -238,7 +240,8 @@ impl Session for SqliteSession {
     }
 
     async fn is_replaced(&mut self) -> bool {
-        let (path, file) = (self.path.clone(), self.file);
+        let path = self.path.clone();
+        let file = self.file;
         spawn_blocking(move || file_identity(&path) != file)
             .await
             .unwrap_or(true)
@@ -265,7 +268,9 @@ fn read(
         )
     });
     let _ = columns.send(described.collect());
-    let (mut rows, mut chunk, mut size_bytes) = (statement.query([])?, Vec::new(), 0);
+    let mut rows = statement.query([])?;
+    let mut chunk = Vec::new();
+    let mut size_bytes = 0;
     while let Some(row) = rows.next()? {
         let row = (0..width)
             .map(|at| row.get_ref(at).map(cell))

@@ -26,7 +26,8 @@ const MAX_ACLS: usize = 100;
 const CLUSTER: &str = "kafka-cluster";
 
 fn acl_cells(AclBinding { pattern, entry }: &AclBinding) -> [&str; 7] {
-    let (resource_type, pattern_type) = (pattern.resource_type.name(), pattern.pattern_type.name());
+    let resource_type = pattern.resource_type.name();
+    let pattern_type = pattern.pattern_type.name();
     [
         &entry.principal,
         &entry.host,
@@ -115,7 +116,8 @@ async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
 }
 
 pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
-    let (mut acls, topic) = (fetch_acls(call).await?, call.maybe_name("topic")?);
+    let mut acls = fetch_acls(call).await?;
+    let topic = call.maybe_name("topic")?;
     acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
     // The search term is matched against both the principal and the resource.
     let meant = acls
@@ -249,11 +251,9 @@ fn acl_typo_warning(
 }
 
 pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((acls, rows, command), existing, admin) = (
-        requested_acls(call, "--add")?,
-        fetch_acls(call).await?,
-        call.admin().await?,
-    );
+    let (acls, rows, command) = requested_acls(call, "--add")?;
+    let existing = fetch_acls(call).await?;
+    let admin = call.admin().await?;
     let is_first = acls
         .iter()
         .any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
@@ -283,11 +283,9 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((acls, rows, command), existing, admin) = (
-        requested_acls(call, "--remove --force")?,
-        fetch_acls(call).await?,
-        call.admin().await?,
-    );
+    let (acls, rows, command) = requested_acls(call, "--remove --force")?;
+    let existing = fetch_acls(call).await?;
+    let admin = call.admin().await?;
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
@@ -300,10 +298,8 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open \
          to all users",
     );
-    let (count, principal) = (
-        pluralize(acls.len(), "ACL"),
-        acls[0].entry.principal.clone(),
-    );
+    let count = pluralize(acls.len(), "ACL");
+    let principal = acls[0].entry.principal.clone();
     let effect = format!("{count} will be removed: {}.", summarize_acls(&acls));
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
@@ -327,10 +323,12 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
         return Err(invalid_field("operation", "one operation, and not ALL"));
     }
     let [principal, _, resource_type, name, _, operation, _] = acl_cells(&asked);
-    let (acls, admin) = (fetch_acls(call).await?, call.admin().await?);
+    let acls = fetch_acls(call).await?;
+    let admin = call.admin().await?;
     let has_networks = matches_networks(admin, &acls).await?;
     let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
-    let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
+    let is_allowed = answer["allowed"] == true;
+    let rule = &answer["decidedBy"];
     let cells = |acl: &Value| {
         [
             "principal",
@@ -425,7 +423,8 @@ pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
 async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, String)> {
     let mechanism = Mechanism::from_name(call.text("mechanism")?)
         .ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
-    let (user, users) = (call.name("user")?, credentials(call).await?);
+    let user = call.name("user")?;
+    let users = credentials(call).await?;
     let iterations = users
         .get(user)
         .into_iter()
@@ -464,9 +463,11 @@ async fn other_mechanism_warning(
 }
 
 pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (password, admin) = (call.name("password")?.to_owned(), call.admin().await?);
+    let password = call.name("password")?.to_owned();
+    let admin = call.admin().await?;
     let (user, mechanism, old, command) = credential(call).await?;
-    let (name, has_single_store) = (mechanism.name(), admin.has_single_user_store().await?);
+    let name = mechanism.name();
+    let has_single_store = admin.has_single_user_store().await?;
     // With a single store, the old password must end for all mechanisms that the user has.
     let existing = if has_single_store {
         credentials(call).await?.remove(user).unwrap_or_default()
@@ -522,12 +523,15 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((user, mechanism, old, command), admin) = (credential(call).await?, call.admin().await?);
+    let (user, mechanism, old, command) = credential(call).await?;
+    let admin = call.admin().await?;
     let name = mechanism.name();
     old.ok_or_else(|| {
         Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
     })?;
-    let (mut mechanisms, mut scope, mut other) = (vec![mechanism], name, None);
+    let mut mechanisms = vec![mechanism];
+    let mut scope = name;
+    let mut other = None;
     if admin.has_single_user_store().await? {
         let existing = credentials(call).await?.remove(user).unwrap_or_default();
         mechanisms = existing
@@ -573,7 +577,9 @@ pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (entity, admin, mut ops) = (call.pairs("entity")?, call.admin().await?, BTreeMap::new());
+    let entity = call.pairs("entity")?;
+    let admin = call.admin().await?;
+    let mut ops = BTreeMap::new();
     for (name, value) in call.value("changes").as_object().into_iter().flatten() {
         ops.insert(
             name.clone(),
@@ -591,10 +597,8 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
             Cause::Invalid.because("a quota needs a user, a client id or an address, and a value")
         );
     }
-    let (mut command, mut whom) = (
-        format!("{} --alter", call.tool("kafka-configs")),
-        Vec::new(),
-    );
+    let mut command = format!("{} --alter", call.tool("kafka-configs"));
+    let mut whom = Vec::new();
     for (kind, name) in &entity {
         command += &flag("entity-type", format!("{}s", kind.trim_end_matches("-id")));
         command += &name.as_ref().map_or_else(

@@ -23,10 +23,8 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         .voters
         .iter()
         .find(|voter| voter.replica_id == info.leader_id);
-    let (end, now_ms) = (
-        leader.map_or(info.high_watermark, |it| it.log_end_offset),
-        leader.and_then(|it| it.last_fetch_timestamp),
-    );
+    let end = leader.map_or(info.high_watermark, |it| it.log_end_offset);
+    let now_ms = leader.and_then(|it| it.last_fetch_timestamp);
     let node = |it: &QuorumReplica, role: &str| {
         let role = if it.replica_id == info.leader_id {
             "leader"
@@ -54,7 +52,8 @@ fn complete_balancer_advice(status: &mut Value, connection: &str) {
         .as_str()
         .map(|advice| complete_advice(advice, connection))
     {
-        (status["advice"], status["commands"]) = (to_sentence(&advice).into(), commands.into());
+        status["advice"] = to_sentence(&advice).into();
+        status["commands"] = commands.into();
     }
     for problem in status
         .get_mut("unmended")
@@ -67,10 +66,14 @@ fn complete_balancer_advice(status: &mut Value, connection: &str) {
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
-    let (view, admin) = (call.sampler.view().await?, call.admin().await?);
+    let view = call.sampler.view().await?;
+    let admin = call.admin().await?;
     let mut gaps: Vec<Problem> = Vec::new();
-    let (mut registered, mut voters, mut features, mut moves, mut balancer) =
-        (None, None, None, None, None);
+    let mut registered = None;
+    let mut voters = None;
+    let mut features = None;
+    let mut moves = None;
+    let mut balancer = None;
     if view.stale.is_none() {
         let answers = tokio::join!(
             RegisteredBrokers::fetch(admin),
@@ -114,10 +117,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .flat_map(|topic| &topic.metadata.partitions)
     {
         for id in &partition.replicas {
-            let (counts, leads) = (
-                counts.entry(*id).or_default(),
-                partition.leader == Some(*id),
-            );
+            let counts = counts.entry(*id).or_default();
+            let leads = partition.leader == Some(*id);
             *counts = [
                 counts[0] + usize::from(leads),
                 counts[1] + 1,
@@ -174,12 +175,11 @@ async fn describe_partition(
 }
 
 pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (word, name, chosen) = (
-        call.word("type", &["preferred", "unclean"])?,
-        call.maybe_name("topic")?,
-        call.maybe_int("partition")?,
-    );
-    let (admin, is_unclean) = (call.admin().await?, word == "unclean");
+    let word = call.word("type", &["preferred", "unclean"])?;
+    let name = call.maybe_name("topic")?;
+    let chosen = call.maybe_int("partition")?;
+    let admin = call.admin().await?;
+    let is_unclean = word == "unclean";
     let election = if is_unclean {
         ElectionType::Unclean
     } else {
@@ -192,14 +192,17 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         (Some(name), None) => vec![call.topic(name).await?],
         (None, Some(_)) => return Err(invalid_field("topic", "given with a partition")),
         (None, None) => {
-            let (listings, metadata) = (admin.list_topics().await?, admin.cluster().metadata());
+            let listings = admin.list_topics().await?;
+            let metadata = admin.cluster().metadata();
             listings
                 .iter()
                 .filter_map(|listing| metadata.topic(&listing.name).cloned())
                 .collect()
         }
     };
-    let (mut partitions, mut rows, mut has_others) = (Vec::new(), Vec::new(), false);
+    let mut partitions = Vec::new();
+    let mut rows = Vec::new();
+    let mut has_others = false;
     for topic in &topics {
         for it in topic
             .partitions
@@ -280,7 +283,9 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (admin, mut moves, mut targets) = (call.admin().await?, Vec::new(), BTreeMap::new());
+    let admin = call.admin().await?;
+    let mut moves = Vec::new();
+    let mut targets = BTreeMap::new();
     if call.items("moves")?.is_empty() || call.items("moves")?.len() > MAX_ROWS {
         return Err(invalid_field(
             "moves",
@@ -336,14 +341,12 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let entry = |(it, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| json!({"topic": it.topic, "partition": it.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
     let file =
         json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
-    let (tool, action) = (
-        call.tool("kafka-reassign-partitions"),
-        if cancels {
-            "--cancel"
-        } else {
-            "--execute --additional"
-        },
-    );
+    let tool = call.tool("kafka-reassign-partitions");
+    let action = if cancels {
+        "--cancel"
+    } else {
+        "--execute --additional"
+    };
     let command = format!(
         "printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}",
         shell_word(&file)
@@ -364,10 +367,8 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ]
         })
         .collect();
-    let (count, verb) = (
-        pluralize(moves.len(), "partition"),
-        if cancels { "cancelled" } else { "started" },
-    );
+    let count = pluralize(moves.len(), "partition");
+    let verb = if cancels { "cancelled" } else { "started" };
     let effect = format!("The move of {count} will be {verb}.");
     let apply = async move {
         require_all_ok(admin.alter_partition_reassignments(&targets).await)

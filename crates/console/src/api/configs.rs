@@ -34,10 +34,8 @@ const UNSAFE_KEY_PARTS: [&str; 11] = [
 
 /// Returns the config resource, its display name and the source of its overrides.
 fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSource)> {
-    let (noun, name) = (
-        call.word("resource", &["topic", "broker", "group"])?,
-        call.text("name")?,
-    );
+    let noun = call.word("resource", &["topic", "broker", "group"])?;
+    let name = call.text("name")?;
     let (type_, source) = match (noun, name) {
         ("broker", "") => (
             ConfigResourceType::Broker,
@@ -129,7 +127,8 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ));
         return Err(problem.advise("use kafka-configs"));
     }
-    let (entries, name) = (describe(call, &resource).await?, call.text("name")?);
+    let entries = describe(call, &resource).await?;
+    let name = call.text("name")?;
     let keeper = if noun == "topic" {
         internal_topics::check_action(call, name, TopicAction::Alter).await?
     } else {
@@ -149,8 +148,10 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .iter()
         .filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)))
         .collect_map();
-    let (mut rows, mut added, mut operations, mut losses) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut added = Vec::new();
+    let mut operations = Vec::new();
+    let mut losses = Vec::new();
     for (name, value) in &changes {
         let old = entries.iter().find(|entry| entry.name == *name);
         let is_hidden = old.map_or_else(|| is_secret(name), |old| old.is_sensitive);

@@ -118,7 +118,8 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
 
 /// Returns a sink's lag. As in `ottla connect status`, a partition without a commit counts in full.
 fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
-    let (group, subscription) = (sink_group(info, snapshot)?, Subscription::from_info(info));
+    let group = sink_group(info, snapshot)?;
+    let subscription = Subscription::from_info(info);
     let committed: BTreeSet<(&str, i32)> = group
         .partitions
         .iter()
@@ -168,10 +169,8 @@ fn task_progress(numbers: &Value) -> Value {
     let age = numbers["last_record_timestamp"]
         .as_i64()
         .map(|time| now_ms().saturating_sub(time).max(0));
-    let (staleness, last_delay) = (
-        numbers["staleness_ms"].as_i64(),
-        numbers["milliseconds_behind_source"].as_i64(),
-    );
+    let staleness = numbers["staleness_ms"].as_i64();
+    let last_delay = numbers["milliseconds_behind_source"].as_i64();
     // Without staleness, the delay dates from when the task read its last record.
     let measured = age
         .zip(last_delay)
@@ -192,10 +191,8 @@ async fn connector_row(
 ) -> Value {
     let trace = |part: &Value| part["trace"].as_str().map(mask_url_passwords);
     let task = |it: &Value| {
-        let (worker, progress) = (
-            str_or_empty(&it["worker_id"]),
-            task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]),
-        );
+        let worker = str_or_empty(&it["worker_id"]);
+        let progress = task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]);
         json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it), "progress": progress})
     };
     let group = sink_group(info, snapshot);
@@ -240,7 +237,9 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         rest.get("/progress"),
         snapshot(call)
     );
-    let (names, expanded, progress) = (names?, expanded?, progress.unwrap_or_default());
+    let names = names?;
+    let expanded = expanded?;
+    let progress = progress.unwrap_or_default();
     // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
         expanded
@@ -346,12 +345,10 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             Err(problem)
         }
     });
-    let (info, status, topics, offsets) = (
-        info?,
-        status.unwrap_or_default(),
-        topics.unwrap_or_default(),
-        offsets.unwrap_or_default(),
-    );
+    let info = info?;
+    let status = status.unwrap_or_default();
+    let topics = topics.unwrap_or_default();
+    let offsets = offsets.unwrap_or_default();
     let secrets = SecretKeys::fetch(rest, &info["config"]).await;
     let mut config: Vec<(&String, &Value)> =
         info["config"].as_object().into_iter().flatten().collect();
@@ -541,10 +538,8 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         secrets,
         ..
     } = edit;
-    let (stored, changed) = (
-        stored.unwrap_or_default(),
-        call.pairs("changes")?.into_keys().collect::<Vec<_>>(),
-    );
+    let stored = stored.unwrap_or_default();
+    let changed = call.pairs("changes")?.into_keys().collect::<Vec<_>>();
     let rows = changed
         .iter()
         .map(|key| {
@@ -609,10 +604,8 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
         call.name("connector")?,
         call.maybe_int("task")?,
     );
-    let (action, write_access) = (
-        call.word("action", &["pause", "resume", "stop", "restart", "delete"])?,
-        call.clients().write_access(rest).await?,
-    );
+    let action = call.word("action", &["pause", "resume", "stop", "restart", "delete"])?;
+    let write_access = call.clients().write_access(rest).await?;
     let (method, below, done) = match (action, task) {
         ("restart", Some(task)) => (Method::POST, format!("/tasks/{task}/restart"), "restarted"),
         (_, Some(_)) => return Err(invalid_field("action", "restart for a task")),
@@ -630,7 +623,8 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .map(|()| (Method::DELETE, String::new(), "deleted"))?,
     };
     rest.get(&connector_path(call, "")?).await?;
-    let (path, deletes) = (connector_path(call, &below)?, action == "delete");
+    let path = connector_path(call, &below)?;
+    let deletes = action == "delete";
     let (what, command) = match task {
         Some(task) => (
             format!("Task {task} of '{name}'"),
@@ -707,10 +701,8 @@ pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
 /// Uses the user's own clients, so that the dead-letter topic's ACLs apply.
 async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Queue> {
-    let (info, admin) = (
-        rest.get(&connector_path(call, "")?).await?,
-        call.admin().await?,
-    );
+    let info = rest.get(&connector_path(call, "")?).await?;
+    let admin = call.admin().await?;
     dead_letter_topic(&info)?;
     if rest.get("/").await?["kafka_cluster_id"].as_str()
         != admin.cluster().metadata().cluster_id.as_deref()
@@ -770,11 +762,9 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "dead letter",
         )
     };
-    let (counts, warnings, has_duplicates) = (
-        resending.counts(),
-        resending.warnings(),
-        resending.has_duplicates(),
-    );
+    let counts = resending.counts();
+    let warnings = resending.warnings();
+    let has_duplicates = resending.has_duplicates();
     if let (true, Some(unsendable)) = (counts.is_empty(), warnings.first()) {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
@@ -795,13 +785,11 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ""
         }
     );
-    let (effect, command) = (
-        format!(
-            "{} of '{name}' will be sent back, each once.",
-            total(&resending)
-        ),
-        call.tool(&cli_command(call, rest, &words)),
+    let effect = format!(
+        "{} of '{name}' will be sent back, each once.",
+        total(&resending)
     );
+    let command = call.tool(&cli_command(call, rest, &words));
     let apply = async move {
         let producer = call
             .clients()

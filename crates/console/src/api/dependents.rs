@@ -79,8 +79,10 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         .flatten()
         .map(|(_, it)| &it["info"])
         .collect();
-    let (mut readers, mut writers, mut queues, mut unknown) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut readers = Vec::new();
+    let mut writers = Vec::new();
+    let mut queues = Vec::new();
+    let mut unknown = Vec::new();
     for some in infos.chunks(CONCURRENCY) {
         // Also fetch each connector's active topics, which its config may not list.
         let ask = async |info: &Value| {

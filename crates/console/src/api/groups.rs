@@ -50,7 +50,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .maybe_text("type")?
         .map(|_| call.word("type", &["classic", "consumer", "share", "streams"]))
         .transpose()?;
-    let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
+    let view = call.sampler.view().await?;
+    let has_internal = call.flag("internal")?;
     let groups = || {
         view.snapshot
             .groups
@@ -178,7 +179,8 @@ fn cli_command(
 }
 
 pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, admin) = (call.name("group")?, call.admin().await?);
+    let name = call.name("group")?;
+    let admin = call.admin().await?;
     let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
         "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
         "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
@@ -203,14 +205,12 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "earliest, latest or time for a share group",
         ));
     }
-    let (noun, mut numbers) = (
-        if kind == GroupType::Streams {
-            "input-topic"
-        } else {
-            "topic"
-        },
-        call.ints("partitions")?,
-    );
+    let noun = if kind == GroupType::Streams {
+        "input-topic"
+    } else {
+        "topic"
+    };
+    let mut numbers = call.ints("partitions")?;
     let (named, scope) = match call.maybe_name("topic")? {
         None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
         None => return Err(invalid_field("topic", "given with partitions")),
@@ -345,11 +345,9 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, topic, admin) = (
-        call.name("group")?,
-        call.name("topic")?,
-        call.admin().await?,
-    );
+    let name = call.name("group")?;
+    let topic = call.name("topic")?;
+    let admin = call.admin().await?;
     let consumer_types = [GroupType::Classic, GroupType::Consumer];
     let kind = require_inactive_unless(call, name, &consumer_types).await?;
     if consumer_types.contains(&kind) {
@@ -420,7 +418,8 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, admin) = (call.name("group")?, call.admin().await?);
+    let name = call.name("group")?;
+    let admin = call.admin().await?;
     let kind = require_inactive(call, name).await?;
     let apply = async move {
         single_result(admin.delete_groups(&[name.to_owned()]).await)

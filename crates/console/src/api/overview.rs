@@ -59,10 +59,8 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
 
 fn from_health_check(check: &Value) -> Value {
     let finding = |it: &Value| {
-        let (message, advice) = (
-            to_sentence(str_or_empty(&it["message"])),
-            to_sentence(str_or_empty(&it["advice"])),
-        );
+        let message = to_sentence(str_or_empty(&it["message"]));
+        let advice = to_sentence(str_or_empty(&it["advice"]));
         let lists_topics = [
             "topicNotTiered",
             "secretTopicNotBackedUp",
@@ -107,7 +105,8 @@ fn merge_effects(checks: &mut [Value]) {
     let mut cause = nodes[0]["findings"].get_mut(0);
 
     for check in others {
-        let (findings, mut kept) = (array_or_empty(&check["findings"]).to_vec(), Vec::new());
+        let findings = array_or_empty(&check["findings"]).to_vec();
+        let mut kept = Vec::new();
         for mut finding in findings {
             let effect = finding.as_object_mut().and_then(|it| it.remove(EFFECT));
             let (Some(cause), Some(effect)) = (&mut cause, effect) else {
@@ -447,13 +446,11 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         .iter()
         .filter(|topic| !topic.is_internal())
         .collect();
-    let (count, partitions) = (
-        topics.len(),
-        topics
-            .iter()
-            .map(|topic| topic.partitions.len())
-            .sum::<usize>(),
-    );
+    let count = topics.len();
+    let partitions = topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum::<usize>();
     topics.shared_sort_by_cached_key(|topic| {
         std::cmp::Reverse((
             topic.rates.last().map(|rate| (rate * 100.0) as i64),
@@ -495,7 +492,8 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
-    let (text, clients) = (call.text("text")?.trim().to_lowercase(), call.clients());
+    let text = call.text("text")?.trim().to_lowercase();
+    let clients = call.clients();
     let subjects = timeout(SERVICE_TIMEOUT, async {
         clients.registry().ok()?.subjects(None, false).await.ok()
     });
@@ -503,11 +501,9 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
         clients.connect().await.ok()?.get("/connectors").await.ok()
     });
     let (view, subjects, connectors) = tokio::join!(call.sampler.view(), subjects, connectors);
-    let (snapshot, subjects, connectors) = (
-        view?.snapshot,
-        subjects.ok().flatten().unwrap_or_default(),
-        connectors.ok().flatten().unwrap_or_default(),
-    );
+    let snapshot = view?.snapshot;
+    let subjects = subjects.ok().flatten().unwrap_or_default();
+    let connectors = connectors.ok().flatten().unwrap_or_default();
     let brokers: Vec<String> = snapshot.brokers.iter().map(i32::to_string).collect();
     let mut names: Vec<(&str, &str)> = snapshot
         .topics

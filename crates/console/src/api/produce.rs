@@ -69,14 +69,12 @@ fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec
     if format == Format::PROTOBUF {
         let (schema, message) =
             read_proto(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
-        let (options, mut bytes) = (
-            CodecOptions {
-                plain_json: true,
-                message: Some(message),
-                ..CodecOptions::default()
-            },
-            Vec::new(),
-        );
+        let options = CodecOptions {
+            plain_json: true,
+            message: Some(message),
+            ..CodecOptions::default()
+        };
+        let mut bytes = Vec::new();
         Encoder::new(&*schema, &options)?.encode(text, &mut bytes)?;
         return Ok(bytes);
     }
@@ -96,7 +94,8 @@ async fn encode_key_or_value(
     typed: &PartSchema<'_>,
     original: Option<&ParsedRecord>,
 ) -> Result<Option<Bytes>> {
-    let (field, input) = (typed.part.name(), call.value(typed.part.name()));
+    let field = typed.part.name();
+    let input = call.value(typed.part.name());
     if input.is_null() {
         return Ok(None);
     }
@@ -249,10 +248,8 @@ async fn plan_produce<'a>(
         RecordSource::Copy(home) => (home, None),
         RecordSource::File(command) => (None, Some(command)),
     };
-    let (metadata, keeper) = (
-        call.topic(topic).await?,
-        internal_topics::check_action(call, topic, TopicAction::Write).await?,
-    );
+    let metadata = call.topic(topic).await?;
+    let keeper = internal_topics::check_action(call, topic, TopicAction::Write).await?;
     if let Some(partition) = records
         .iter()
         .filter_map(|record| record.partition)
@@ -318,7 +315,8 @@ async fn plan_produce<'a>(
 
 async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Result<String> {
     let producer = call.clients().producer(None).await?;
-    let (mut deliveries, mut failure) = (Vec::new(), None);
+    let mut deliveries = Vec::new();
+    let mut failure = None;
     for ParsedRecord {
         partition,
         timestamp,
@@ -401,17 +399,16 @@ async fn reencode_for_target(
     if typed.count_mismatches(std::slice::from_ref(record)).await? == 0 {
         return Ok(None);
     }
-    let (json, writer) = (typed.decoded(record).await, typed.writer(None).await?);
+    let json = typed.decoded(record).await;
+    let writer = typed.writer(None).await?;
     Ok(writer.encode(json.as_deref().unwrap_or(bytes)).ok())
 }
 
 /// Copies a record with any edits. It gets a new timestamp, or retention would treat it as old.
 pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (from, partition, offset) = (
-        call.name("topic")?,
-        call.int("partition")?,
-        call.offset("offset")?,
-    );
+    let from = call.name("topic")?;
+    let partition = call.int("partition")?;
+    let offset = call.offset("offset")?;
     let (read, outcome) = fetch::record_at(
         call.admin().await?,
         &*call.topic(from).await?,
@@ -422,21 +419,17 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if secrets::hidden(call.admin().await?.topic_owner(from).await?, &read).is_some() {
         return Err(secrets::copy_denied(&read));
     }
-    let (to, keeps_bytes) = (
-        call.maybe_name("to")?.unwrap_or(from),
-        call.flag("keepsBytes")?,
-    );
+    let to = call.maybe_name("to")?.unwrap_or(from);
+    let keeps_bytes = call.flag("keepsBytes")?;
     let original = ParsedRecord {
         headers: read.headers,
         key: read.key,
         value: read.value,
         ..ParsedRecord::default()
     };
-    let (parts, mut record, mut warnings) = (
-        PartSchema::for_key_and_value(call, to).await,
-        original.clone(),
-        Vec::new(),
-    );
+    let parts = PartSchema::for_key_and_value(call, to).await;
+    let mut record = original.clone();
+    let mut warnings = Vec::new();
     if !call.value("headers").is_null() {
         record.headers = headers(call, &original.headers)?;
     }
@@ -499,11 +492,9 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (topic, keeps_partitions, keeps_bytes) = (
-        call.name("topic")?,
-        call.flag("keepsPartitions")?,
-        call.flag("keepsBytes")?,
-    );
+    let topic = call.name("topic")?;
+    let keeps_partitions = call.flag("keepsPartitions")?;
+    let keeps_bytes = call.flag("keepsBytes")?;
     let parts = PartSchema::for_key_and_value(call, topic).await;
     let read = read_all(
         call.text("lines")?,
@@ -517,11 +508,11 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .because("the file has no records")
             .advise("choose a file that was exported"));
     }
-    let (mut command, mut what) = (
-        producer_command(call, topic, JSON_INPUT),
-        pluralize(records.len(), "record"),
-    );
-    let (mut subjects, mut warnings, is_preview) = (Vec::new(), Vec::new(), call.flag("preview")?);
+    let mut command = producer_command(call, topic, JSON_INPUT);
+    let mut what = pluralize(records.len(), "record");
+    let mut subjects = Vec::new();
+    let mut warnings = Vec::new();
+    let is_preview = call.flag("preview")?;
     for (at, typed) in parts.iter().enumerate() {
         let is_json = |(number, record): &(usize, &mut ParsedRecord)| {
             are_json[*number][at] && key_or_value(record, typed.part).is_some()
@@ -530,8 +521,10 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         if to_encode.peek().is_none() {
             continue;
         }
-        let (writer, PartSchema { part, subject, .. }) = (typed.writer(None).await?, typed);
-        let (mut comparison, mut rounded) = (Comparison::new(typed), None);
+        let writer = typed.writer(None).await?;
+        let PartSchema { part, subject, .. } = typed;
+        let mut comparison = Comparison::new(typed);
+        let mut rounded = None;
         for (number, record) in to_encode {
             let misfit = |problem: Problem| {
                 let problem = problem.of(&format!(

@@ -44,10 +44,8 @@ async fn open_scan<'a>(
     limit: usize,
     is_committed: bool,
 ) -> Result<Scan<'a>> {
-    let (admin, from) = (
-        call.admin().await?,
-        call.choice("from", &["newest", "oldest", "offset", "time"])?,
-    );
+    let admin = call.admin().await?;
+    let from = call.choice("from", &["newest", "oldest", "offset", "time"])?;
     let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
     let mut since = BTreeMap::new();
     if from == "time" {
@@ -94,7 +92,10 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
         return tail_topic(call, events, &topic, judge).await;
     }
     let mut scan = open_scan(call, &topic, limit, false).await?;
-    let (began, mut told, mut rows, mut taken) = (Instant::now(), Instant::now(), Vec::new(), 0);
+    let began = Instant::now();
+    let mut told = Instant::now();
+    let mut rows = Vec::new();
+    let mut taken = 0;
     loop {
         while taken < limit
             && let Some(row) = scan.take(!judge.filters())
@@ -110,17 +111,10 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
             ]
             .concat();
             let mut event = json!({"scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "skipped": "0", "cursor": scan.cursor()});
-            (
-                event["records"],
-                event["covered"],
-                event["notes"],
-                event["isLast"],
-            ) = (
-                to_json(rows.drain(..)),
-                scan.covered(),
-                notes.into(),
-                is_last.into(),
-            );
+            event["records"] = to_json(rows.drain(..));
+            event["covered"] = scan.covered();
+            event["notes"] = notes.into();
+            event["isLast"] = is_last.into();
             events.send(event).await?;
             told = Instant::now();
         }
@@ -155,10 +149,13 @@ async fn tail_topic(
     first: &TopicMetadata,
     mut judge: Matcher,
 ) -> Result<()> {
-    let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
+    let admin = call.admin().await?;
+    let chosen = call.maybe_int("partition")?;
     // The scanned offset range of each partition.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
-    let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
+    let mut scanned = 0;
+    let mut skipped = 0;
+    let mut told = None::<Instant>;
     let mut allowance = RowRateLimit {
         rows: LIVE_ROWS_PER_SEC,
         at: Instant::now(),
@@ -188,8 +185,9 @@ async fn tail_topic(
             offsets.start =
                 std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
         }
-        let (is_backward, mut rows, mut room) =
-            (!judge.filters(), VecDeque::<Row>::new(), allowance.after(0));
+        let is_backward = !judge.filters();
+        let mut rows = VecDeque::<Row>::new();
+        let mut room = allowance.after(0);
         let mut scan = Scan::new(
             admin,
             &topic,
@@ -230,15 +228,11 @@ async fn tail_topic(
             {
                 let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(it.start), "to": long_as_string(it.end)});
                 let mut event = json!({"scanned": long_as_string(scanned + scan.scanned), "skipped": long_as_string(skipped), "cursor": null, "isLast": false});
-                (event["left"], event["notes"]) = (
-                    long_as_string(if is_over { 0 } else { scan.left() }),
-                    scan.notes.clone().into(),
-                );
+                event["left"] = long_as_string(if is_over { 0 } else { scan.left() });
+                event["notes"] = scan.notes.clone().into();
                 room = allowance.after(rows.len());
-                (event["records"], event["covered"]) = (
-                    to_json(rows.drain(..).map(|row| row.text)),
-                    covered.iter().map(range).collect(),
-                );
+                event["records"] = to_json(rows.drain(..).map(|row| row.text));
+                event["covered"] = covered.iter().map(range).collect();
                 events.send(event).await?;
                 told = Some(Instant::now());
             }
@@ -255,10 +249,8 @@ async fn tail_topic(
 
 /// Streams the latest record per key and partition, since compaction works per partition.
 pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let (first, limit) = (
-        call.count("offset", 0, usize::MAX)?,
-        call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
-    );
+    let first = call.count("offset", 0, usize::MAX)?;
+    let limit = call.count("limit", DEFAULT_ROWS, MAX_ROWS)?;
     let (mut judge, topic, admin) = (
         Matcher::read(call, call.name("topic")?).await?,
         call.topic(call.name("topic")?).await?,
@@ -270,9 +262,12 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
         .for_each(|bounds| bounds.offsets.end = bounds.stable);
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
     scan.notes.extend(note);
-    let (mut latest, mut bytes, mut keyless) = (BTreeMap::<(Box<[u8]>, i32), i64>::new(), 0, false);
+    let mut latest = BTreeMap::<(Box<[u8]>, i32), i64>::new();
+    let mut bytes = 0;
+    let mut keyless = false;
     let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "notes": scan.notes, "isLast": false});
-    let (began, mut told) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut told = Instant::now();
     while !scan.is_over() {
         let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
             keyless |= record.key.is_none();
@@ -283,7 +278,8 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
             else {
                 return;
             };
-            let (entry, size) = ((Box::from(key), record.partition), key.len() + KEY_OVERHEAD);
+            let entry = (Box::from(key), record.partition);
+            let size = key.len() + KEY_OVERHEAD;
             if is_hit && record.value.is_some() {
                 bytes += if latest.insert(entry, record.offset).is_none() {
                     size
@@ -331,7 +327,8 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     scan.notes
         .extend(keyless.then(|| "Records without a key are left out.".to_owned()));
     let mut last = event(&scan, latest.len());
-    (last["records"], last["isLast"]) = (to_json(rows), true.into());
+    last["records"] = to_json(rows);
+    last["isLast"] = true.into();
     events.send(last).await
 }
 
@@ -370,7 +367,9 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     judge.export = Some(export);
     let topic = call.topic(call.name("topic")?).await?;
     let mut scan = open_scan(call, &topic, limit, true).await?;
-    let (began, mut rows, mut bytes) = (Instant::now(), Vec::new(), 0);
+    let began = Instant::now();
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     while rows.len() < limit
         && bytes <= MAX_EXPORTED_BYTES
         && !scan.is_over()

@@ -57,10 +57,8 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let version = call
         .maybe_int("version")?
         .map_or(Version::Latest, Version::Number);
-    let (mut versions, found) = (
-        registry.versions(subject, false).await?,
-        registry.version(subject, version, false).await?,
-    );
+    let mut versions = registry.versions(subject, false).await?;
+    let found = registry.version(subject, version, false).await?;
     versions.sort_unstable();
     let pretty = registry
         .resolve(found.clone())
@@ -77,13 +75,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .ok()
         .flatten()
         .is_some_and(|config| config["compatibilityLevel"].is_string());
-    let (level, referrers) = (
-        level_of_subject(registry, subject).await.ok(),
-        registry
-            .referenced_by(subject, version)
-            .await
-            .unwrap_or_default(),
-    );
+    let level = level_of_subject(registry, subject).await.ok();
+    let referrers = registry
+        .referenced_by(subject, version)
+        .await
+        .unwrap_or_default();
     Ok(
         json!({"versions": versions, "schema": schema, "level": level, "hasOwnLevel": has_own_level, "referencedBy": referrers}),
     )
@@ -227,7 +223,8 @@ pub(crate) async fn set_level(call: &ApiCall) -> Result<ChangePlan<'_>> {
     reject_alias(call, subject).await?;
     // Check that the subject exists, since the registry would store a level for any name.
     registry.versions(subject, false).await?;
-    let (old, new) = (level_of_subject(registry, subject).await?, level.name());
+    let old = level_of_subject(registry, subject).await?;
+    let new = level.name();
     let apply = async move {
         Ok(registry
             .set_level(Some(subject), level)

@@ -45,14 +45,16 @@ fn sort_key<'a>(topic: &'a Topic, field: &str) -> Option<SortKey<'a>> {
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
-    let (view, has_internal) = (call.sampler.view().await?, call.flag("internal")?);
+    let view = call.sampler.view().await?;
+    let has_internal = call.flag("internal")?;
     let topics: Vec<&Topic> = view
         .snapshot
         .topics
         .iter()
         .filter(|topic| has_internal || !topic.is_internal())
         .collect();
-    let (count, page) = (topics.len(), list::paginate(call, topics, sort_key)?);
+    let count = topics.len();
+    let page = list::paginate(call, topics, sort_key)?;
     Ok(view.add_freshness(page.answer(page.rows.iter().map(|topic| topic.row()).collect(), count)))
 }
 
@@ -136,11 +138,9 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, partitions, admin) = (
-        call.name("topic")?,
-        call.maybe_int("partitions")?,
-        call.admin().await?,
-    );
+    let name = call.name("topic")?;
+    let partitions = call.maybe_int("partitions")?;
+    let admin = call.admin().await?;
     let replicas = call
         .maybe_int("replicas")?
         .map(i16::try_from)
@@ -193,22 +193,18 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, total_count, admin) = (
-        call.name("topic")?,
-        call.int("partitions")?,
-        call.admin().await?,
-    );
-    let (now, wanted) = (
-        call.topic(name).await?.partitions.len(),
-        [(
-            name.to_owned(),
-            NewPartitions {
-                total_count,
-                assignments: None,
-            },
-        )]
-        .into(),
-    );
+    let name = call.name("topic")?;
+    let total_count = call.int("partitions")?;
+    let admin = call.admin().await?;
+    let now = call.topic(name).await?.partitions.len();
+    let wanted = [(
+        name.to_owned(),
+        NewPartitions {
+            total_count,
+            assignments: None,
+        },
+    )]
+    .into();
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     single_result(admin.create_partitions(&wanted, true).await)?;
     let increase = PartitionIncrease {
@@ -240,11 +236,9 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, chosen, admin) = (
-        call.name("topic")?,
-        call.maybe_int("partition")?,
-        call.admin().await?,
-    );
+    let name = call.name("topic")?;
+    let chosen = call.maybe_int("partition")?;
+    let admin = call.admin().await?;
     let before = call
         .maybe_long("before")?
         .map(|_| call.offset("before"))
@@ -330,7 +324,8 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (name, admin) = (call.name("topic")?, call.admin().await?);
+    let name = call.name("topic")?;
+    let admin = call.admin().await?;
     let topic = call.topic(name).await?;
     if topic.is_internal {
         return Err(Cause::Failed

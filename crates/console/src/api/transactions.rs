@@ -48,7 +48,8 @@ async fn find_open_in_partitions(
             logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)),
         );
     }
-    let (mut held, mut failure) = (named, None);
+    let mut held = named;
+    let mut failure = None;
     for some in filled.chunks(BATCH_SIZE) {
         let specs = some
             .iter()
@@ -84,7 +85,9 @@ async fn find_open_in_partitions(
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
-    let (admin, mut gaps, mut ids) = (call.admin().await?, Vec::new(), Vec::new());
+    let admin = call.admin().await?;
+    let mut gaps = Vec::new();
+    let mut ids = Vec::new();
     for listed in admin
         .list_transactions(&ListTransactionsFilter {
             states: OPEN_STATES.into(),
@@ -127,10 +130,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         )
         .await;
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
-        let (start, end) = (
-            state.current_transaction_start_offset,
-            ends.get(partition).and_then(|end| end.as_ref().ok()),
-        );
+        let start = state.current_transaction_start_offset;
+        let end = ends.get(partition).and_then(|end| end.as_ref().ok());
         json!({"topic": partition.topic, "partition": partition.partition, "start": long_as_string(start), "heldBack": long_as_string(end.zip(start).map(|(end, start)| end.offset - start))})
     };
     let mut by_producer: BTreeMap<i64, Vec<(TopicPartition, ProducerState)>> = BTreeMap::new();
@@ -140,17 +141,17 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .or_default()
             .push(open)
     });
-    let (now_ms, mut rows) = (now_ms(), Vec::new());
+    let now_ms = now_ms();
+    let mut rows = Vec::new();
     for (id, it) in &described {
         let own = by_producer
             .entry(it.producer_id)
             .or_default()
             .extract_if(.., |(partition, _)| it.topic_partitions.contains(partition));
-        let (age, partitions) = (
-            it.transaction_start_time_ms
-                .map(|start| now_ms.saturating_sub(start)),
-            own.map(|it| held(&it)).collect::<Value>(),
-        );
+        let age = it
+            .transaction_start_time_ms
+            .map(|start| now_ms.saturating_sub(start));
+        let partitions = own.map(|it| held(&it)).collect::<Value>();
         rows.push(json!({
             "id": id, "producerId": long_as_string(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
             "isHanging": false, "partitions": partitions,
@@ -179,7 +180,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 
 pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     const DONE: &str = "The transaction was aborted.";
-    let (admin, tool) = (call.admin().await?, call.tool("kafka-transactions"));
+    let admin = call.admin().await?;
+    let tool = call.tool("kafka-transactions");
     if let Some(id) = call.maybe_name("id")? {
         let described = single_result(admin.describe_transactions(&[id.to_owned()]).await)?;
         if !OPEN_STATES.contains(&described.state) {
@@ -229,11 +231,9 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .require_confirmation(id)
             .pin_value("began", long_as_string(began)));
     }
-    let (topic, partition, start) = (
-        call.name("topic")?,
-        call.int("partition")?,
-        call.offset("start")?,
-    );
+    let topic = call.name("topic")?;
+    let partition = call.int("partition")?;
+    let start = call.offset("start")?;
     let topic_partition = TopicPartition::new(&call.topic(topic).await?.name, partition);
     let states = single_result(
         admin
@@ -268,10 +268,8 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
         flag("partition", partition),
         flag("start-offset", start)
     );
-    let (producer_epoch, coordinator_epoch) = (
-        state.producer_epoch as i16,
-        state.coordinator_epoch.unwrap_or(0),
-    );
+    let producer_epoch = state.producer_epoch as i16;
+    let coordinator_epoch = state.coordinator_epoch.unwrap_or(0);
     let spec = AbortTransactionSpec {
         topic_partition,
         producer_id: state.producer_id,

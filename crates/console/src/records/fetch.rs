@@ -152,10 +152,8 @@ pub(crate) async fn fetch(
         .iter()
         .map(|it| TopicPartition::new(topic, it.partition))
         .collect();
-    let (mut requests, mut answers) = (
-        BTreeMap::<(i32, bool), Vec<FetchPartition>>::new(),
-        Vec::new(),
-    );
+    let mut requests = BTreeMap::<(i32, bool), Vec<FetchPartition>>::new();
+    let mut answers = Vec::new();
     for (
         &FetchSpec {
             partition,
@@ -286,10 +284,8 @@ impl FetchedPartition {
             ),
             Err(BatchError::OldMagic { .. }) => {
                 let message = OldMessage::first_of(&self.bytes.slice(at..)).ok()?;
-                let (bytes, next_offset) = (
-                    message.size_bytes as usize,
-                    message.offset.saturating_add(1),
-                );
+                let bytes = message.size_bytes as usize;
+                let next_offset = message.offset.saturating_add(1);
                 (BatchContent::Old(message), bytes, next_offset)
             }
             Err(_) => return None,
@@ -305,7 +301,8 @@ impl FetchedPartition {
 
     /// Returns the complete batches, without a truncated last one.
     pub(crate) fn batches(&self) -> Vec<Batch<'_>> {
-        let (mut batches, mut at) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut at = 0;
         while let Some(batch) = self.batch_at(at) {
             at += batch.bytes;
             batches.push(batch);
@@ -325,7 +322,8 @@ fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction])
         .map(|it| (it.first_offset, it.producer_id))
         .collect();
     aborted.sort_unstable();
-    let (mut aborted, mut aborting) = (aborted.into_iter().peekable(), HashSet::new());
+    let mut aborted = aborted.into_iter().peekable();
+    let mut aborting = HashSet::new();
     for batch in batches {
         let Some((producer, marker)) = batch.transaction() else {
             continue;
@@ -396,7 +394,8 @@ impl Batch<'_> {
             ),
             BatchContent::Old(_) => (TimestampType::CreateTime, None),
         };
-        let (topic, partition) = (&self.fetched.topic, self.fetched.partition);
+        let topic = &self.fetched.topic;
+        let partition = self.fetched.partition;
         self.open()
             .unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
             .map(move |record| {

@@ -29,14 +29,12 @@ fn split_indexes(step: &str) -> Option<(Value, String)> {
 /// The form has no type selector. So digits in a path match an index or a name, an unquoted value
 /// also matches a string, and `http.status` matches a dotted name if there is no `http`.
 fn to_jq_condition(field: &Value) -> Result<String> {
-    let (steps, text) = (
-        field
-            .text("path")?
-            .trim()
-            .split('.')
-            .filter(|step| !step.is_empty()),
-        field.text("value")?,
-    );
+    let steps = field
+        .text("path")?
+        .trim()
+        .split('.')
+        .filter(|step| !step.is_empty());
+    let text = field.text("value")?;
     let step = |step: &str| match (step.parse::<u32>(), split_indexes(step), Value::from(step)) {
         (Ok(index), _, name) => {
             format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#)
@@ -53,7 +51,8 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         }
         (.., name) => format!("[{name}]"),
     };
-    let (string, typed) = (Value::from(text), serde_json::from_str::<Value>(text));
+    let string = Value::from(text);
+    let typed = serde_json::from_str::<Value>(text);
     let literal = match &typed {
         // Keep the number as typed, because parsing it as a float could round it.
         Ok(Value::Number(_)) => text.trim().to_owned(),
@@ -79,7 +78,8 @@ fn to_jq_condition(field: &Value) -> Result<String> {
     let (first, last) = steps.split_at(steps.len().saturating_sub(MAX_DOTTED_STEPS));
     let mut rest = ".".to_owned();
     for (at, next) in last.iter().enumerate().rev() {
-        let (name, dotted) = (Value::from(*next), Value::from(last[at..].join(".")));
+        let name = Value::from(*next);
+        let dotted = Value::from(last[at..].join("."));
         let is_dotted = format!(r#"type == "object" and has({dotted}) and (has({name}) | not)"#);
         rest = format!(
             "if {is_dotted} then .[{dotted}] else .{} | {rest} end",

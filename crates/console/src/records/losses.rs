@@ -41,13 +41,11 @@ pub(crate) async fn decoding_warning(
         .ok()?
         .filter(|writer| writer.is_protobuf)?;
     let again = writer.encode(&typed.decoded(original).await?).ok()?;
-    let (part, lost) = (
-        typed.part.name(),
-        bytes
-            .len()
-            .checked_sub(again.len())
-            .filter(|lost| *lost > 0)?,
-    );
+    let part = typed.part.name();
+    let lost = bytes
+        .len()
+        .checked_sub(again.len())
+        .filter(|lost| *lost > 0)?;
     Some(format!(
         "The copy lacks {lost} bytes of the {part} that its JSON does not show, such as fields \
          that its schema lacks"
@@ -79,10 +77,8 @@ impl<'a> Comparison<'a> {
         else {
             return Ok(None);
         };
-        let (before, after) = (
-            self.typed.decode(decoder, original).await,
-            self.typed.decode(decoder, copy).await,
-        );
+        let before = self.typed.decode(decoder, original).await;
+        let after = self.typed.decode(decoder, copy).await;
         let parsed = |json: &[u8]| serde_json::from_slice::<Box<RawValue>>(json).ok();
         let (Some(old), Some(new)) = (
             parsed(before.as_deref().unwrap_or(bytes)),
@@ -92,8 +88,10 @@ impl<'a> Comparison<'a> {
         };
         let mut changes = Vec::new();
         compare(&old, &new, "", &mut changes);
-        let (part, subject) = (self.typed.part.name(), &self.typed.subject);
-        let (mut renamed, mut rounded) = (None, None);
+        let part = self.typed.part.name();
+        let subject = &self.typed.subject;
+        let mut renamed = None;
+        let mut rounded = None;
         for change in changes {
             match change {
                 // Schemaless JSON is assumed to use the target's notation for bytes.
@@ -139,7 +137,8 @@ impl<'a> Comparison<'a> {
 
 /// Warns if the file was exported with a different schema, as bytes fields may then be misread.
 pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> Option<String> {
-    let (part, subject) = (typed.part.name(), &typed.subject);
+    let part = typed.part.name();
+    let subject = &typed.subject;
     let id_at = |rest: &str| {
         rest.trim_start_matches([':', ' '])
             .split(|c: char| !c.is_ascii_digit())
@@ -216,7 +215,8 @@ fn compare_scalars(before: &str, after: &str, field: &str) -> Option<Change> {
     }
     let text =
         |json: &str| serde_json::from_str::<String>(json).unwrap_or_else(|_| json.to_owned());
-    let (before, after) = (text(before), text(after));
+    let before = text(before);
+    let after = text(after);
     if before.starts_with(BYTES_MARK) || after.starts_with(BYTES_MARK) {
         let latin1 = |marked: &str| marked.chars().map(|c| c as u8).collect();
         let bytes = |text: &str| {
@@ -254,10 +254,8 @@ mod tests {
     use super::*;
 
     fn changes(before: &str, after: &str) -> usize {
-        let (parsed, mut changes) = (
-            |json| serde_json::from_str::<&RawValue>(json).unwrap(),
-            Vec::new(),
-        );
+        let parsed = |json| serde_json::from_str::<&RawValue>(json).unwrap();
+        let mut changes = Vec::new();
         compare(parsed(before), parsed(after), "", &mut changes);
         changes.len()
     }

@@ -122,8 +122,10 @@ impl Matcher {
                 Some([all, _]) if *all > MAX_TIME_FOR_FETCH => false,
                 Some([all, unbroken]) => {
                     let began = Instant::now();
-                    let (is_found, taken) = (lens.matches_search(record), began.elapsed());
-                    (*all, *unbroken) = (*all + taken, *unbroken + taken);
+                    let is_found = lens.matches_search(record);
+                    let taken = began.elapsed();
+                    *all = *all + taken;
+                    *unbroken = *unbroken + taken;
                     if *unbroken > YIELD_AFTER {
                         *unbroken = Duration::ZERO;
                         tokio::task::yield_now().await;
@@ -162,14 +164,12 @@ impl Matcher {
             .take()
             .or_else(|| shown.as_ref().map(copy_denied))
             .or(outage);
-        let (seen, mut line) = (
-            if export == ExportFormat::Stored {
-                record.into()
-            } else {
-                self.viewer.view(record)
-            },
-            Vec::new(),
-        );
+        let seen = if export == ExportFormat::Stored {
+            record.into()
+        } else {
+            self.viewer.view(record)
+        };
+        let mut line = Vec::new();
         if export != ExportFormat::Stored && self.viewer.problem().is_some() {
             self.undecoded.insert((record.partition, record.offset));
         }

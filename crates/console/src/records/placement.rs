@@ -102,11 +102,10 @@ impl KeySearch {
     /// Scans the topic backward. Partial results are kept on error or cancellation.
     async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
-        let ((bounds, note), mut judge) = (
-            fetch::bounds(admin, topic, None).await?,
-            Matcher::read(call, &topic.name).await?,
-        );
-        let (mut scan, owner) = (Scan::new(admin, topic, true, bounds, 1), judge.owner);
+        let (bounds, note) = fetch::bounds(admin, topic, None).await?;
+        let mut judge = Matcher::read(call, &topic.name).await?;
+        let mut scan = Scan::new(admin, topic, true, bounds, 1);
+        let owner = judge.owner;
         while !scan.is_over() {
             let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| {
                 self.observe_record(record, txn_outcome, topic.partitions.len(), owner)
@@ -174,12 +173,10 @@ impl Placement {
             .iter()
             .filter_map(|record| Some((record.key.clone()?, BTreeMap::new())))
             .collect();
-        let (count, deletes) = (
-            topic.partitions.len(),
-            records
-                .iter()
-                .any(|record| record.key.is_some() && record.value.is_none()),
-        );
+        let count = topic.partitions.len();
+        let deletes = records
+            .iter()
+            .any(|record| record.key.is_some() && record.value.is_none());
         if found.is_empty() || (count == 1 && !deletes) {
             return Placement {
                 partitions: records
@@ -233,7 +230,8 @@ impl Placement {
         let (client, hash) = survey.hash(count).unwrap_or(PARTITIONERS[0]);
         let [mut moved, mut spread, mut astray, mut new, mut idle] =
             <[AffectedKeys<'_>; 5]>::default();
-        let (mut placement, mut written) = (Placement::default(), HashSet::new());
+        let mut placement = Placement::default();
+        let mut written = HashSet::new();
         for ParsedRecord {
             key,
             value,
@@ -245,7 +243,8 @@ impl Placement {
                 placement.partitions.push(Vec::from_iter(*partition));
                 continue;
             };
-            let (places, by_java) = (survey.places(key), partition_for_key(key, count));
+            let places = survey.places(key);
+            let by_java = partition_for_key(key, count);
             // Ignore the original's partition if the key was found in several.
             let home = home.filter(|_| {
                 survey

@@ -61,7 +61,9 @@ pub(crate) async fn messages(
 
 /// Returns an example as indented JSON, in the form in which the console displays records.
 pub(crate) fn sample(resolved: &ResolvedSchema, message: Option<&str>) -> anyhow::Result<String> {
-    let (schema, mut bytes, mut json) = (resolved.parse()?, Vec::new(), Vec::new());
+    let schema = resolved.parse()?;
+    let mut bytes = Vec::new();
+    let mut json = Vec::new();
     let codec = schema.codec(&CodecOptions {
         plain_json: true,
         message: message.map(str::to_owned),

@@ -124,16 +124,16 @@ impl PartitionScan {
             .rows
             .into_iter()
             .for_each(|row| chunk.rows.push_front(row));
-        let (mut fitting, mut bytes) = (0, 0);
+        let mut fitting = 0;
+        let mut bytes = 0;
         while fitting < chunk.rows.len().min(self.keep) && bytes < MAX_BYTES_PER_FETCH {
-            (bytes, fitting) = (bytes + chunk.rows[fitting].text.len(), fitting + 1);
+            bytes = bytes + chunk.rows[fitting].text.len();
+            fitting = fitting + 1;
         }
         chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
         chunk.rows.truncate(fitting);
-        let (advanced, remaining) = (
-            reading.position - chunk.at,
-            self.unread.end - reading.position,
-        );
+        let advanced = reading.position - chunk.at;
+        let remaining = self.unread.end - reading.position;
         (chunk.from, chunk.at, chunk.bytes) = (
             chunk.from.min(reading.first_offset),
             reading.position,
@@ -318,10 +318,8 @@ impl<'a> Scan<'a> {
         if in_order && self.lanes.values().any(PartitionScan::needs_fetch) {
             return None;
         }
-        let (lanes, time) = (
-            self.lanes.values_mut().filter(|lane| !lane.rows.is_empty()),
-            |lane: &&mut PartitionScan| lane.rows[0].time,
-        );
+        let lanes = self.lanes.values_mut().filter(|lane| !lane.rows.is_empty());
+        let time = |lane: &&mut PartitionScan| lane.rows[0].time;
         if self.is_backward {
             lanes.max_by_key(time)
         } else {
@@ -349,12 +347,11 @@ impl<'a> Scan<'a> {
             .filter(|(_, lane)| lane.needs_fetch())
             .collect();
         hungry.shared_sort_by_key(|(_, lane)| lane.readings);
-        let (mut wanted, mut asked) = (Vec::new(), 0);
+        let mut wanted = Vec::new();
+        let mut asked = 0;
         for (&partition, lane) in hungry {
-            let (offset, max_bytes) = (
-                lane.next_offset(self.is_backward),
-                lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes,
-            );
+            let offset = lane.next_offset(self.is_backward);
+            let max_bytes = lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes;
             wanted.push(FetchSpec {
                 partition,
                 offset,
@@ -411,7 +408,8 @@ impl<'a> Scan<'a> {
         lane: &mut PartitionScan,
         error: ClientError,
     ) -> Result<()> {
-        (lane.failures, lane.chunk) = (lane.failures + 1, None);
+        lane.failures = lane.failures + 1;
+        lane.chunk = None;
         if error.is(ErrorCode::OffsetOutOfRange) {
             let spec = [(
                 TopicPartition::new(&self.topic.name, partition),
@@ -425,7 +423,8 @@ impl<'a> Scan<'a> {
             )?
             .offset;
             if start > lane.unread.start {
-                (lane.unread.start, lane.failures) = (start.min(lane.unread.end), 0);
+                lane.unread.start = start.min(lane.unread.end);
+                lane.failures = 0;
                 self.note(format!(
                     "Records of partition {partition} were deleted before they were read."
                 ));
@@ -456,8 +455,9 @@ impl<'a> Scan<'a> {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
-        (lane.readings, lane.failures, lane.batch_bytes) =
-            (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK_SIZE));
+        lane.readings = lane.readings + 1;
+        lane.failures = 0;
+        lane.batch_bytes = first.bytes.max(FIRST_CHUNK_SIZE);
         lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
@@ -473,8 +473,9 @@ impl<'a> Scan<'a> {
             position: offset,
             bytes: 0,
         };
-        let (mut found, mut found_bytes, mut effort) =
-            (VecDeque::<(ConsumerRecord, TxnOutcome)>::new(), 0, 0);
+        let mut found = VecDeque::<(ConsumerRecord, TxnOutcome)>::new();
+        let mut found_bytes = 0;
+        let mut effort = 0;
         'batches: for batch in &batches {
             for record in batch.records() {
                 let record = match record {
@@ -506,7 +507,8 @@ impl<'a> Scan<'a> {
                     if !self.is_backward
                         && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH)
                     {
-                        (reading.position, lane.keep) = (next, lane.keep * 4);
+                        reading.position = next;
+                        lane.keep = lane.keep * 4;
                         break 'batches;
                     }
                     while found.len() > lane.keep
@@ -545,8 +547,8 @@ impl<'a> Scan<'a> {
         if self.is_backward {
             lane.add_backward(reading);
         } else {
-            (lane.unread.start, lane.rows) =
-                (reading.position.min(lane.unread.end), reading.rows.into());
+            lane.unread.start = reading.position.min(lane.unread.end);
+            lane.rows = reading.rows.into();
         }
     }
 }

@@ -43,10 +43,8 @@ fn redact_json(json: &[u8]) -> Option<Bytes> {
 
 /// Returns a record of `owner`'s topic without its secrets, or `None` if it has none.
 pub(crate) fn hidden(owner: Option<TopicOwner>, record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let (key, value) = (
-        record.key.as_deref().unwrap_or_default(),
-        record.value.as_deref().unwrap_or_default(),
-    );
+    let key = record.key.as_deref().unwrap_or_default();
+    let value = record.value.as_deref().unwrap_or_default();
     Some(match owner.filter(|owner| owner.has_secrets())? {
         TopicOwner::ConnectConfigs => ConsumerRecord {
             value: Some(without_stored_secrets(key, value)?.into()),

@@ -82,7 +82,8 @@ impl TextSpans {
             return;
         }
         let kept = &text[..text.floor_char_boundary(self.room)];
-        (self.room, self.is_cut) = (self.room - kept.len(), kept.len() < text.len());
+        self.room = self.room - kept.len();
+        self.is_cut = kept.len() < text.len();
         match self.pieces.last_mut() {
             Some((last, before)) if *last == kind => before.push_str(kept),
             _ => self.pieces.push((kind, kept.to_owned())),
@@ -223,10 +224,8 @@ pub(crate) fn detail(
     lens: &RecordInspector,
     formats: Formats,
 ) -> Value {
-    let (seen, mut detail) = (
-        lens.view(record),
-        json!({"record": row(record, txn_outcome, lens, formats)}),
-    );
+    let seen = lens.view(record);
+    let mut detail = json!({"record": row(record, txn_outcome, lens, formats)});
     let headers = headers(record, formats.headers, Layout::Indented, |used| {
         MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES)
     });
@@ -247,6 +246,7 @@ pub(crate) fn detail(
         };
     }
     detail["draft"]["hasAllHeaders"] = (record.headers.len() <= MAX_HEADERS).into();
-    (detail["record"]["headers"], detail["isCut"]) = (headers, is_cut.into());
+    detail["record"]["headers"] = headers;
+    detail["isCut"] = is_cut.into();
     detail
 }

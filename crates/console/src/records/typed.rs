@@ -68,15 +68,13 @@ impl Writer {
             .await
             .map_err(to_problem)?;
         let is_protobuf = schema.schema.schema_type == SchemaType::Protobuf;
-        let (schema, options) = (
-            registry.resolve(schema).await?,
-            CodecOptions {
-                plain_json: true,
-                validate: true,
-                message: message.clone(),
-                ..CodecOptions::default()
-            },
-        );
+        let schema = registry.resolve(schema).await?;
+        let options = CodecOptions {
+            plain_json: true,
+            validate: true,
+            message: message.clone(),
+            ..CodecOptions::default()
+        };
         let encoder = Encoder::new(&*schema.parse()?, &options)?.naming(
             permit,
             &schema.registered,
@@ -144,10 +142,8 @@ impl<'a> PartSchema<'a> {
             .flatten()
             .unwrap_or_default();
         let of = async |part: Part| {
-            let (subject, registry) = (
-                format!("{topic}-{}", part.name()),
-                call.clients().registry(),
-            );
+            let subject = format!("{topic}-{}", part.name());
+            let registry = call.clients().registry();
             let newest_type = key_or_value(&newest, part)
                 .filter(|it| has_schema_id(part, &newest.headers, it))
                 .map(|_| RecordType::default());
@@ -183,10 +179,8 @@ impl<'a> PartSchema<'a> {
         let Ok(registry) = self.registry.clone() else {
             return Ok(None);
         };
-        let (input, found) = (
-            call.value(self.part.name()),
-            self.type_of(newest).await.unwrap_or_default(),
-        );
+        let input = call.value(self.part.name());
+        let found = self.type_of(newest).await.unwrap_or_default();
         let pinned = call.value("pinned").get(self.part.name());
         let chosen = pinned.unwrap_or(input);
         let named = chosen.maybe_name("subject")?;
@@ -202,7 +196,8 @@ impl<'a> PartSchema<'a> {
                 .first()
                 .filter(|_| input["as"] == "schema" && call.value("offset").is_null()),
         ) {
-            (latest, self.subject) = (registry.latest(other).await?, other.clone());
+            latest = registry.latest(other).await?;
+            self.subject = other.clone();
         }
         self.message = chosen.maybe_name("message")?.map(str::to_owned);
         if let (Some(latest), None, None) = (&latest, &self.message, pinned) {
@@ -267,7 +262,8 @@ impl<'a> PartSchema<'a> {
 
     /// Warns if a record's type differs from the newest record's, or had to be guessed.
     async fn type_warning(&self, record: &ParsedRecord) -> Option<String> {
-        let (latest, part) = (self.latest.clone().ok()??, self.part.name());
+        let latest = self.latest.clone().ok()??;
+        let part = self.part.name();
         let differs = |own: String, other: &str| {
             format!("The {part} uses {own}, but the topic's newest record uses {other}")
         };
@@ -408,7 +404,8 @@ impl<'a> PartSchema<'a> {
         decoder: &mut Decoder,
         record: &ParsedRecord,
     ) -> Option<Vec<u8>> {
-        let (bytes, mut json) = (key_or_value(record, self.part)?, Vec::new());
+        let bytes = key_or_value(record, self.part)?;
+        let mut json = Vec::new();
         if let Some(id) = decoder.missing(self.topic, &record.headers, bytes) {
             decoder.fetch(self.topic, id).await;
         }

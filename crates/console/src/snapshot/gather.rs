@@ -107,12 +107,13 @@ pub(super) async fn full_snapshot(
         .filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change)
     {
         Some(old) => {
-            (new.detailed, new.disks, new.detail_gaps) =
-                (old.detailed, old.disks.clone(), old.detail_gaps.clone());
+            new.detailed = old.detailed;
+            new.disks = old.disks.clone();
+            new.detail_gaps = old.detail_gaps.clone();
             for topic in &mut new.topics {
                 let Some(old) = same(topic) else { continue };
-                (topic.retention_ms, topic.cleanup_policy) =
-                    (old.retention_ms, old.cleanup_policy.clone());
+                topic.retention_ms = old.retention_ms;
+                topic.cleanup_policy = old.cleanup_policy.clone();
                 topic.is_tiered = old.is_tiered;
                 for (new, old) in topic.partitions.iter_mut().zip(&old.partitions) {
                     *new = Partition {
@@ -373,10 +374,8 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
 }
 
 async fn add_configs(admin: &Admin, new: &mut Snapshot) {
-    let (keys, mut failure) = (
-        ["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned),
-        None,
-    );
+    let keys = ["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned);
+    let mut failure = None;
     let mut allowed: Vec<&mut Topic> = new
         .topics
         .iter_mut()
@@ -400,8 +399,8 @@ async fn add_configs(admin: &Admin, new: &mut Snapshot) {
                             .value
                             .clone()
                     });
-                    (topic.retention_ms, topic.cleanup_policy) =
-                        (retention.and_then(|text| text.parse().ok()), policy);
+                    topic.retention_ms = retention.and_then(|text| text.parse().ok());
+                    topic.cleanup_policy = policy;
                     topic.is_tiered = tiered.as_deref() == Some("true");
                 }
                 Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => {

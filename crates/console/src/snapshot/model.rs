@@ -281,7 +281,8 @@ mod tests {
 
     #[test]
     fn the_history_keeps_an_hour_in_a_fixed_size() {
-        let (mut times, mut series) = (Vec::new(), Series::default());
+        let mut times = Vec::new();
+        let mut series = Series::default();
         for now_ms in (0..3 * HISTORY_MS).step_by(5000) {
             let kept = samples_to_keep(&times, now_ms);
             series = Series::next(Some(&series), &kept, Some((now_ms / 1000) as f64));

@@ -116,7 +116,8 @@ impl Sampler {
     pub(crate) async fn view(self: &Arc<Self>) -> Result<SnapshotView> {
         let mut states = self.state.subscribe();
         if self.visits.lock().visit(Instant::now()) {
-            let (sampler, wake) = (Arc::downgrade(self), Arc::clone(&self.wake));
+            let sampler = Arc::downgrade(self);
+            let wake = Arc::clone(&self.wake);
             self.work
                 .start(Box::new(move || Box::pin(refresh_loop(sampler, wake))));
             self.wait_for_refresh(Instant::now() - PROPAGATION_DELAY, DETAILS_TIMEOUT)
@@ -189,10 +190,8 @@ impl Sampler {
     }
 
     async fn renew(&self) -> Result<()> {
-        let (admin, old) = (
-            self.clients.admin().await?,
-            self.state.borrow().snapshot.clone(),
-        );
+        let admin = self.clients.admin().await?;
+        let old = self.state.borrow().snapshot.clone();
         let publish = |snapshot| {
             _ = self.state.send_replace(State {
                 snapshot: Some(Arc::new(snapshot)),

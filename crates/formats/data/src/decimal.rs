@@ -26,7 +26,8 @@ fn scale_of(schema: &Schema) -> Result<i64> {
 ///
 /// Differs: Java rejects a scale other than the schema's. Here that is an error only if it rounds.
 pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> {
-    let (scale, wanted) = (number.fractional_digit_count(), scale_of(schema)?);
+    let scale = number.fractional_digit_count();
+    let wanted = scale_of(schema)?;
     if scale == wanted {
         return Ok(decimal::to_bytes(number));
     }

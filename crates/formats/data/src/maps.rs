@@ -64,7 +64,8 @@ pub fn dedup_keys(entries: Entries) -> Entries {
     if is_unique {
         return entries;
     }
-    let (mut kept, mut places) = (Entries::new(), HashMap::new());
+    let mut kept = Entries::new();
+    let mut places = HashMap::new();
     for (key, value) in entries {
         let (variant, text) = identity(&key);
         let place = *places

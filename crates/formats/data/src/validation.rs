@@ -69,14 +69,12 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
             "Invalid value: null used for required {place}, schema type: {ty}"
         ))),
         _ if !has_type(schema, value) => {
-            let (name, class) = (
-                schema
-                    .name
-                    .as_ref()
-                    .map(|name| format!(" \"{name}\""))
-                    .unwrap_or_default(),
-                java_class(value),
-            );
+            let name = schema
+                .name
+                .as_ref()
+                .map(|name| format!(" \"{name}\""))
+                .unwrap_or_default();
+            let class = java_class(value);
             Err(ConnectError::data(format!(
                 "Invalid Java object for schema{name} with type {ty}: class {class} for {place}"
             )))

@@ -156,10 +156,8 @@ impl<'a> Annotations<'a> {
                     .chain([of_type]),
             ))
         };
-        let (lower, upper) = (
-            limits("min", bounds.0, false)?,
-            limits("max", bounds.1, true)?,
-        );
+        let lower = limits("min", bounds.0, false)?;
+        let upper = limits("max", bounds.1, true)?;
         SteppedRange::from_bounds(unit, &lower, &upper)
             .map(Template::Number)
             .ok_or_else(empty_range_error)
@@ -179,10 +177,8 @@ impl<'a> Annotations<'a> {
         let largest = if is_float { f32::MAX.into() } else { f64::MAX };
         let end =
             |name: &str| Ok::<_, String>(number_member(range, name)?.and_then(|end| end.to_f64()));
-        let (min, max) = (
-            end("min")?.unwrap_or(f64::MIN).max(-largest),
-            end("max")?.unwrap_or(f64::MAX).min(largest),
-        );
+        let min = end("min")?.unwrap_or(f64::MIN).max(-largest);
+        let max = end("max")?.unwrap_or(f64::MAX).min(largest);
         if min < max {
             Ok(Template::Real { min, max, is_float })
         } else {
@@ -209,10 +205,8 @@ impl<'a> Annotations<'a> {
                 (value, None) => Ok(value),
             }
         };
-        let (start, restart) = (
-            member("start")?.ok_or("the iteration needs a start")?,
-            member("restart")?,
-        );
+        let start = member("start")?.ok_or("the iteration needs a start")?;
+        let restart = member("restart")?;
         let falls = restart.as_ref().is_some_and(|restart| *restart < start);
         let step = member("step")?.unwrap_or_else(|| if falls { -1 } else { 1 }.into());
         if step.is_zero()

@@ -121,7 +121,8 @@ impl<'a> SchemaCompiler<'a> {
 
     /// Validates an entry of the `options` annotation against its type, and returns it as JSON.
     fn option(&self, type_id: TypeId, option: &Json<'_>) -> Result<String, String> {
-        let (node, text) = (&self.types[type_id], option.to_string());
+        let node = &self.types[type_id];
+        let text = option.to_string();
         if decimal_type(node).is_some() {
             let is_number = matches!(option, Json::Number(_) | Json::Double(_));
             return if is_number {
@@ -253,10 +254,8 @@ impl<'a> SchemaCompiler<'a> {
 }
 
 fn decimal_type(node: &Node) -> Option<(u32, i64)> {
-    let (precision, scale) = (
-        u32::try_from(node.long_property("precision")?).ok()?,
-        node.long_property("scale").unwrap_or(0),
-    );
+    let precision = u32::try_from(node.long_property("precision")?).ok()?;
+    let scale = node.long_property("scale").unwrap_or(0);
     let is_decimal = matches!(node.kind, Kind::Bytes | Kind::Fixed(_))
         && node.text_property("logicalType") == Some("decimal");
     (is_decimal && precision > 0 && (0..=MAX_SCALE.min(precision.into())).contains(&scale))

@@ -193,10 +193,8 @@ impl<'a> AllOf<'a> {
     }
 
     fn number(&self, is_integer: bool) -> Option<Template> {
-        let (lower, upper) = (
-            self.limits(["minimum", "exclusiveMinimum"]),
-            self.limits(["maximum", "exclusiveMaximum"]),
-        );
+        let lower = self.limits(["minimum", "exclusiveMinimum"]);
+        let upper = self.limits(["maximum", "exclusiveMaximum"]);
         let step = self
             .keyword_values("multipleOf")
             .filter_map(|it| parse_decimal(it.json))
@@ -468,10 +466,8 @@ impl<'a> SchemaCompiler<'a> {
                 parts: all.keyword_values("propertyNames").collect(),
                 decided: Vec::new(),
             };
-            let (keys, values) = (
-                self.shapes.add(names.string()?),
-                self.template_id(others, Vec::new())?,
-            );
+            let keys = self.shapes.add(names.string()?);
+            let values = self.template_id(others, Vec::new())?;
             return Ok(Template::Map {
                 keys,
                 values,

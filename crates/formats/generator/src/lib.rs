@@ -164,7 +164,8 @@ impl Generator {
 
     /// Returns whether records can have this top-level field.
     pub fn has_field(&self, name: &str) -> bool {
-        let (mut uses, mut random) = (self.uses.clone(), Random::new(0));
+        let mut uses = self.uses.clone();
+        let mut random = Random::new(0);
         let mut writer = Writer::new(&self.shapes, &mut uses, &mut random);
         (0..MAX_RECORD_ATTEMPTS)
             .map_while(|_| writer.record().ok())

@@ -101,14 +101,10 @@ impl Pattern {
             }
             HirKind::Repetition(repetition) => {
                 let inner = Box::new(Pattern::from_hir(&repetition.sub)?);
-                let (min, max) = (
-                    repetition.min as usize,
-                    repetition.max.map_or(UNLIMITED, |max| max as usize),
-                );
-                let (shortest, longest) = (
-                    inner.shortest.saturating_mul(min),
-                    inner.longest.saturating_mul(max),
-                );
+                let min = repetition.min as usize;
+                let max = repetition.max.map_or(UNLIMITED, |max| max as usize);
+                let shortest = inner.shortest.saturating_mul(min);
+                let longest = inner.longest.saturating_mul(max);
                 Pattern {
                     part: RegexNode::Repeat { inner, min, max },
                     shortest,

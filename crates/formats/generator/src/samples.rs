@@ -25,7 +25,8 @@ pub(crate) enum StringMode {
 }
 
 pub(crate) fn parse_samples(text: &str) -> Result<Vec<Json<'_>>, String> {
-    let (mut parser, mut samples) = (Parser::new(text, DIALECT), Vec::new());
+    let mut parser = Parser::new(text, DIALECT);
+    let mut samples = Vec::new();
     while samples.is_empty() || parser.peek().is_some() {
         samples.push(parser.value().map_err(|error| error.to_string())?);
     }
@@ -103,14 +104,13 @@ fn number_template(values: &[&Json<'_>]) -> Option<Template> {
         .map(BigDecimal::fractional_digit_count)
         .max()?
         .max(0);
-    let (min, max) = (numbers.iter().min()?.clone(), numbers.iter().max()?.clone());
+    let min = numbers.iter().min()?.clone();
+    let max = numbers.iter().max()?.clone();
     let (min, max) = match &numbers[..] {
         [lone] if lone.abs() >= LARGE_NUMBER => {
             // Do not grow a 32-bit sample past `i32::MAX`, as consumers may store it in an int.
-            let (grown, largest_int) = (
-                max + lone.abs() * unit_for_scale(3),
-                BigDecimal::from(i32::MAX),
-            );
+            let grown = max + lone.abs() * unit_for_scale(3);
+            let largest_int = BigDecimal::from(i32::MAX);
             (
                 min,
                 if *lone <= largest_int {
@@ -216,7 +216,8 @@ fn array_template(
     shapes: &mut Templates,
 ) -> Result<Template, String> {
     let lengths = || values.iter().map(|value| array_items(value).len());
-    let (min, max) = (lengths().min().unwrap_or(0), lengths().max().unwrap_or(0));
+    let min = lengths().min().unwrap_or(0);
+    let max = lengths().max().unwrap_or(0);
     let all: Vec<_> = values.iter().flat_map(|value| array_items(value)).collect();
     Ok(Template::List {
         first: Vec::new(),

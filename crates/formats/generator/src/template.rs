@@ -125,10 +125,8 @@ impl SteppedRange {
                 .map_or(0, |max| max.saturating_sub(DEFAULT_RANGE_WIDTH.into())),
         );
         let max = max.unwrap_or(min.max(0).saturating_add(DEFAULT_RANGE_WIDTH.into()));
-        let (min, max) = (
-            min.max(i64::MIN.into()).try_into().ok()?,
-            max.min(i64::MAX.into()).try_into().ok()?,
-        );
+        let min = min.max(i64::MIN.into()).try_into().ok()?;
+        let max = max.min(i64::MAX.into()).try_into().ok()?;
         (min <= max).then_some(SteppedRange { unit, min, max })
     }
 }

@@ -37,10 +37,8 @@ fn generate_avro(text: &str, count: usize) -> Vec<Value> {
             ..CodecOptions::default()
         })
         .expect("a codec");
-    let (mut generator, mut random) = (
-        Generator::from_schema(&*schema, &[], UnionEncoding::Named).expect(text),
-        Random::new(1),
-    );
+    let mut generator = Generator::from_schema(&*schema, &[], UnionEncoding::Named).expect(text);
+    let mut random = Random::new(1);
     assert_eq!(generator.warnings(), [""; 0], "{text}");
     let record = |_| {
         let record = generator.record(&mut random).expect(text);
@@ -442,11 +440,9 @@ fn generated_records_resemble_the_samples() {
     let imitation = Regex::new(
         r#"^\{"id":"A-[1-9]\d","price":\d\d?\.\d\d,"at":"2025-03-\d\dT[\d:]{8}\+01:00","ms":170\d{10},"ip":"10\.0\.0\.1","tags":\[\w+\]\}$"#,
     );
-    let (imitation, mut generator, mut random) = (
-        imitation.unwrap(),
-        Generator::from_samples(sample).unwrap(),
-        Random::new(1),
-    );
+    let imitation = imitation.unwrap();
+    let mut generator = Generator::from_samples(sample).unwrap();
+    let mut random = Random::new(1);
     let all: BTreeSet<_> = (0..50)
         .map(|_| generator.record(&mut random).unwrap())
         .collect();

@@ -63,7 +63,9 @@ impl<'a> Writer<'a> {
                  case"
             ));
         }
-        let (shapes, start, inner) = (self.shapes, self.out.len(), depth + 1);
+        let shapes = self.shapes;
+        let start = self.out.len();
+        let inner = depth + 1;
         let is_deep = depth > SHRINK_DEPTH;
         match &shapes[id] {
             Template::Literals(texts) => {

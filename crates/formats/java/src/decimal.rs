@@ -39,9 +39,8 @@ pub fn parse_with_limits(text: &str, max_digits: usize, max_scale: u64) -> Optio
     let unsigned = number.strip_prefix(['+', '-']).unwrap_or(number);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
-    let (count, digits) = (whole.len() + fraction.len(), || {
-        whole.bytes().chain(fraction.bytes())
-    });
+    let count = whole.len() + fraction.len();
+    let digits = || whole.bytes().chain(fraction.bytes());
     if !(1..=max_digits).contains(&count)
         || scale.unsigned_abs() > max_scale
         || !digits().all(|byte| byte.is_ascii_digit())

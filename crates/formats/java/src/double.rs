@@ -44,10 +44,8 @@ fn tie_decimal_places(value: f64) -> Option<usize> {
 
 /// Returns the decimal digits of a positive number and the exponent of the first digit.
 fn digits_and_exponent(value: f64) -> (String, i32) {
-    let (stored, biased) = (
-        value.to_bits() & ((1 << FRACTION_BITS) - 1),
-        (value.to_bits() >> FRACTION_BITS) as i32,
-    );
+    let stored = value.to_bits() & ((1 << FRACTION_BITS) - 1);
+    let biased = (value.to_bits() >> FRACTION_BITS) as i32;
     let mantissa = if biased == 0 {
         stored
     } else {
@@ -79,10 +77,8 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
     // of two, Java uses the narrower margin on both sides.
     let power = |base: u8, exponent: i32| BigUint::from(base).pow(exponent.max(0) as u32);
     let quarter = power(2, step - 2) * power(10, -estimate);
-    let (mut rest, unit) = (
-        &quarter * mantissa * 4u8,
-        power(2, 2 - step) * power(10, estimate),
-    );
+    let mut rest = &quarter * mantissa * 4u8;
+    let unit = power(2, 2 - step) * power(10, estimate);
     let mut margin = quarter * if mantissa.is_power_of_two() { 1u8 } else { 2 };
     // In its 64-bit code path, Java excludes a result that is exactly on the margin.
     let common = [&rest, &unit, &margin]
@@ -91,15 +87,15 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
         .min()
         .unwrap_or(0);
     let is_narrow = rest.bits().max((&unit * 10u8).bits()) < 63 + common;
-    let (mut whole, mut last) = (0u128, estimate + 1);
+    let mut whole = 0u128;
+    let mut last = estimate + 1;
     loop {
         whole = whole * 10 + u128::try_from(&rest / &unit).unwrap_or(0);
-        (rest, last) = (rest % &unit, last - 1);
+        rest = rest % &unit;
+        last = last - 1;
         let reach = (&rest + &margin).cmp(&unit);
-        let (is_low, is_high) = (
-            rest < margin,
-            reach.is_gt() || (reach.is_eq() && !is_narrow),
-        );
+        let is_low = rest < margin;
+        let is_high = reach.is_gt() || (reach.is_eq() && !is_narrow);
         if last < estimate && (is_low || is_high) {
             let is_nearer_above = match (&rest * 2u8).cmp(&unit) {
                 Ordering::Equal => whole % 2 == 1,
@@ -110,7 +106,8 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
                 last,
             );
         }
-        (rest, margin) = (rest * 10u8, margin * 10u8);
+        rest = rest * 10u8;
+        margin = margin * 10u8;
     }
 }
 

@@ -162,10 +162,8 @@ impl Metadata {
     }
 
     pub fn to_json(&self) -> Value {
-        let (tags, properties) = (
-            null_if_empty(json!(self.tags)),
-            null_if_empty(json!(self.properties)),
-        );
+        let tags = null_if_empty(json!(self.tags));
+        let properties = null_if_empty(json!(self.properties));
         object_without_empty(vec![
             ("tags", tags),
             ("properties", properties),

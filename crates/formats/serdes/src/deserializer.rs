@@ -207,13 +207,11 @@ impl UntypedCore {
                 WriterSchema::Protobuf(message_path(&*schema, name.as_deref())?, schema)
             }
             Format::Json { validates } => {
-                let (schema, options) = (
-                    parse(SchemaType::Json)?,
-                    CodecOptions {
-                        validate: true,
-                        ..CodecOptions::default()
-                    },
-                );
+                let schema = parse(SchemaType::Json)?;
+                let options = CodecOptions {
+                    validate: true,
+                    ..CodecOptions::default()
+                };
                 WriterSchema::Json(
                     validates
                         .then(|| schema.codec(&options))

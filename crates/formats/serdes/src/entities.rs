@@ -78,11 +78,10 @@ impl RegisteredSchema {
                 .map(Reference::from_exact_json)
                 .collect::<Option<_>>()?,
         };
-        let (subject, guid) = (
-            take("subject").as_str().map(str::to_owned),
-            take("guid").as_str().and_then(Guid::parse),
-        );
-        let (version, id) = (as_i32(&take("version")), as_i32(&take("id")));
+        let subject = take("subject").as_str().map(str::to_owned);
+        let guid = take("guid").as_str().and_then(Guid::parse);
+        let version = as_i32(&take("version"));
+        let id = as_i32(&take("id"));
         Some(RegisteredSchema {
             subject,
             version,

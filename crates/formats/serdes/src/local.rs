@@ -339,7 +339,8 @@ impl<'a> ImportPublisher<'a> {
         let mut waiting = latest
             .map(|latest| latest.schema.references)
             .unwrap_or_default();
-        let (mut in_use, mut fetched) = (Vec::new(), HashSet::new());
+        let mut in_use = Vec::new();
+        let mut fetched = HashSet::new();
         while let Some(reference) = waiting.pop() {
             if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
                 let subject = qualify_reference(&self.home, &reference.subject);
@@ -375,7 +376,8 @@ pub(crate) fn transitive_imports<'a>(
     needs: &'a [UnversionedRef],
     imports: &'a [Import],
 ) -> Vec<(&'a str, usize)> {
-    let (mut order, mut names) = (Vec::new(), HashSet::new());
+    let mut order = Vec::new();
+    let mut names = HashSet::new();
     let mut path = vec![(None, needs.iter())];
     while let Some((_, left)) = path.last_mut() {
         match left.next() {

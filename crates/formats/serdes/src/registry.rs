@@ -478,7 +478,9 @@ impl Registry {
         direct: Vec<Reference>,
     ) -> BoxedFuture<'a, Result<References>> {
         Box::pin(async move {
-            let (mut dependencies, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
+            let mut dependencies = Vec::new();
+            let mut names = HashSet::new();
+            let mut bytes = 0;
             let mut roots = direct.clone().into_iter();
             // The traversal stack: each schema with its unvisited references.
             let mut path: Vec<(Reference, Arc<str>, std::vec::IntoIter<Reference>)> = Vec::new();

@@ -224,7 +224,8 @@ impl UntypedCore {
     }
 
     async fn target(&self, topic: &str) -> Result<TopicEncoding> {
-        let (own, name) = (&self.schema.local, self.schema.name());
+        let own = &self.schema.local;
+        let name = self.schema.name();
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
         let permit =
             NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await?;

@@ -73,7 +73,8 @@ impl Transport {
             longest_wait,
             ..
         } = &self.config;
-        let (pauses, mut retries) = (Backoff::new(*first_wait, *longest_wait), 0);
+        let pauses = Backoff::new(*first_wait, *longest_wait);
+        let mut retries = 0;
         let began = tokio::time::Instant::now();
         let mut requests = Vec::new();
         for (url, login) in instances {

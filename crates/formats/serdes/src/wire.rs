@@ -255,7 +255,8 @@ mod tests {
     #[test]
     fn missing_indexes_are_unambiguous_only_with_one_message() {
         let read = |after_id: &[u8], paths: &[&[i32]]| {
-            let (bytes, mut buffer) = ([&[0, 0, 0, 0, 1], after_id].concat(), [0; limits::DEPTH]);
+            let bytes = [&[0, 0, 0, 0, 1], after_id].concat();
+            let mut buffer = [0; limits::DEPTH];
             let message = Framed::read(Part::Value, &[], &bytes)
                 .unwrap()
                 .unambiguous_message(&mut buffer, |path| paths.contains(&path));

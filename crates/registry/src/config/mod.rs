@@ -201,15 +201,13 @@ fn http_config(
             .unwrap_or(1 << 20);
         limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
     }
-    let (name, names) = (
-        "schema-registry",
-        AllowedHosts {
-            own,
-            key: "host.name",
-            include_private: true,
-            pages: None,
-        },
-    );
+    let name = "schema-registry";
+    let names = AllowedHosts {
+        own,
+        key: "host.name",
+        include_private: true,
+        pages: None,
+    };
     Ok(http_server::Options {
         name,
         names,

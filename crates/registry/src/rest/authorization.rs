@@ -39,7 +39,8 @@ fn forbidden_error(denied: Denied) -> ApiError {
 /// Returns whether the caller may describe the version's topic, or can see a version that
 /// references it. Deleted schemas count too, because they are needed to decode old records.
 pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Version) -> bool {
-    let (mut waiting, mut visited) = (vec![version], BTreeSet::new());
+    let mut waiting = vec![version];
+    let mut visited = BTreeSet::new();
     while let Some(version) = waiting.pop() {
         if may_describe(call, &version.subject) {
             return true;
@@ -99,7 +100,9 @@ pub(super) fn visible_version_with_id<'a>(
         .into_iter()
         .flat_map(|context| context.versions_holding_id(version.id));
     let why = || {
-        let (caller, id, topic) = (&call.caller, version.id, names::topic_of(&version.subject));
+        let caller = &call.caller;
+        let id = version.id;
+        let topic = names::topic_of(&version.subject);
         // Only the audit log names the topic, because the caller may not know that it exists.
         caller.refused(&format!(
             "the schema {id} needs Describe on the topic {topic}"

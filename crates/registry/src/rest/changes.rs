@@ -145,10 +145,8 @@ pub(super) fn edit_tags(
         .filter(|number| *number != 0);
 
     let store = schemas.read();
-    let (subject, original) = (
-        call.subject(&store),
-        reads::requested_version(&store, call, false)?,
-    );
+    let subject = call.subject(&store);
+    let original = reads::requested_version(&store, call, false)?;
     let content = SchemaContent {
         // With `None`, the copy would inherit the latest version's metadata.
         metadata: Some(
@@ -189,7 +187,8 @@ fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Op
             .transpose()
             .map_err(ApiError::bad_request)
     };
-    let (whole, merged) = (rule_set("ruleSet")?, rule_set("rulesToMerge")?);
+    let whole = rule_set("ruleSet")?;
+    let merged = rule_set("rulesToMerge")?;
     if merged.is_none() && fields.get("rulesToRemove").is_none() {
         return Ok(whole);
     } else if whole.is_some() {

@@ -69,7 +69,8 @@ impl Router {
     }
 
     pub(crate) async fn answer(&self, request: Request<Bytes>) -> Response {
-        let (caller, (head, body)) = (Caller::from_request(&request), request.into_parts());
+        let caller = Caller::from_request(&request);
+        let (head, body) = request.into_parts();
         let media_type = media::negotiate(&head.headers);
         let mut response = match &media_type {
             Ok(_) => self
@@ -217,7 +218,8 @@ impl Api {
     ) -> Result<T> {
         // The blocking task owns the permit, because it keeps running if the client disconnects.
         let permit = self.workers.take(call.caller.holder()).await;
-        let (api, call) = (self.clone(), call.clone());
+        let api = self.clone();
+        let call = call.clone();
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work(api.schemas(), &call)

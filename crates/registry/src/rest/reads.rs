@@ -24,7 +24,8 @@ fn to_json_array<T: Into<Value>>(entries: impl Iterator<Item = T>) -> Result<Str
 
 /// Returns a filter on an entry's deleted flag, from the `deleted` and `deletedOnly` parameters.
 fn deleted_filter(call: &ApiRequest) -> impl Fn(bool) -> bool {
-    let (with_deleted, only_deleted) = (call.flag("deleted"), call.flag("deletedOnly"));
+    let with_deleted = call.flag("deleted");
+    let only_deleted = call.flag("deletedOnly");
     move |deleted| {
         if only_deleted {
             deleted
@@ -69,7 +70,8 @@ pub(super) fn versions(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String
     {
         return Err(ApiError::subject_not_found(&subject));
     }
-    let (is_listed, as_negative) = (deleted_filter(call), call.flag("deletedAsNegative"));
+    let is_listed = deleted_filter(call);
+    let as_negative = call.flag("deletedAsNegative");
     let versions = store
         .versions(&subject)
         .filter(|version| as_negative || is_listed(version.deleted));
@@ -113,7 +115,8 @@ pub(super) fn version_text(schemas: Schemas<'_>, call: &ApiRequest) -> Result<St
 
 pub(super) fn referenced_by(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let store = schemas.read();
-    let (version, with_deleted) = (requested_version(&store, call, true)?, call.flag("deleted"));
+    let version = requested_version(&store, call, true)?;
+    let with_deleted = call.flag("deleted");
     let referrers = store.referrers(&version).filter(|referrer| {
         (with_deleted || !referrer.deleted)
             && authorization::can_see_version(&store, call, referrer)
@@ -129,7 +132,8 @@ pub(super) fn referenced_by(schemas: Schemas<'_>, call: &ApiRequest) -> Result<S
 
 pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let store = schemas.read();
-    let (subject, with_deleted) = (call.subject(&store), call.flag("deleted"));
+    let subject = call.subject(&store);
+    let with_deleted = call.flag("deleted");
     let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect_map();
     let fits = |content: &SchemaContent| {
         content.metadata.is_some()
@@ -300,12 +304,10 @@ fn versions_with_id<'a>(store: &'a Store, call: &ApiRequest) -> Result<Vec<&'a A
         .map(|version| &version.subject)
         .collect();
     subjects.dedup();
-    let (versions_holding_id, with_deleted) = (
-        subjects
-            .into_iter()
-            .filter_map(|subject| context.subject_version_with_id(id, subject)),
-        call.flag("deleted"),
-    );
+    let versions_holding_id = subjects
+        .into_iter()
+        .filter_map(|subject| context.subject_version_with_id(id, subject));
+    let with_deleted = call.flag("deleted");
     Ok(versions_holding_id
         .filter(|version| {
             (with_deleted || !version.deleted)
@@ -402,7 +404,8 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
         }
     }
     subjects.retain(|subject, _| authorization::can_see_subject(&store, call, subject));
-    let (with_deleted, latest_only) = (call.flag("deleted"), call.flag("latestOnly"));
+    let with_deleted = call.flag("deleted");
+    let latest_only = call.flag("latestOnly");
     let rule_type = call
         .text("ruleType")
         .filter(|rule_type| !rule_type.is_empty());

@@ -40,10 +40,8 @@ pub(crate) fn find_incompatibilities(
         .validate_fields
         .unwrap_or(store.settings().validate_fields);
     drop(store);
-    let (level, policy) = (
-        config.level.unwrap_or_default(),
-        parse_policy(config.policy.as_deref())?,
-    );
+    let level = config.level.unwrap_or_default();
+    let policy = parse_policy(config.policy.as_deref())?;
 
     let mut reasons = if validate_fields {
         reserved_field_reasons(new, earlier.last())

@@ -165,10 +165,8 @@ fn find_with_optional_defaults(
         return Ok(Some(version));
     }
     let store = schemas.read();
-    let (config, latest) = (
-        store.config(subject),
-        store.version(subject, -1, false).cloned(),
-    );
+    let config = store.config(subject);
+    let latest = store.version(subject, -1, false).cloned();
     drop(store);
     inherit_metadata_and_rules(&mut parsed.content, latest.as_deref(), &config);
     let has_changed =

@@ -67,7 +67,8 @@ impl<'a> Schemas<'a> {
         }
         let mut content = content.clone();
         let store = self.read();
-        let (config, imports) = (store.config(subject), store.mode(subject).imports());
+        let config = store.config(subject);
+        let imports = store.mode(subject).imports();
         let is_new = purpose == ParsePurpose::Register && !imports;
         let validates = is_new
             && config

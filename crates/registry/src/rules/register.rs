@@ -78,7 +78,8 @@ impl Registration {
             .filter(|version| !version.deleted)
             .cloned()
             .collect();
-        let (config, next) = (store.config(subject), store.next_version(subject));
+        let config = store.config(subject);
+        let next = store.next_version(subject);
         drop(store);
         let number = self
             .version

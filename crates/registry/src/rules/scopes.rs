@@ -12,10 +12,8 @@ use crate::store::config::{Config, Mode, REQUEST_LEVEL_KEY};
 use crate::store::records::{self, Key};
 
 pub(crate) fn wrong_mode(scope: &str, state: &str) -> ApiError {
-    let (subject, context) = (
-        if scope.is_empty() { "null" } else { scope },
-        names::join(names::context_of(scope), ""),
-    );
+    let subject = if scope.is_empty() { "null" } else { scope };
+    let context = names::join(names::context_of(scope), "");
     ApiError::not_permitted(format!("Subject {subject} in context {context} {state}"))
 }
 

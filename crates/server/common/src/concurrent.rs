@@ -19,7 +19,8 @@ pub async fn run_concurrently<P, F: Future>(
     }
     let mut results: Vec<Option<F::Output>> =
         std::iter::repeat_with(|| None).take(parts.len()).collect();
-    let (mut parts, mut running) = (parts.into_iter().enumerate(), Vec::new());
+    let mut parts = parts.into_iter().enumerate();
+    let mut running = Vec::new();
     loop {
         running.extend(
             parts
@@ -56,10 +57,8 @@ mod tests {
 
     #[tokio::test]
     async fn parts_wait_together_and_keep_their_order() {
-        let (parts, barrier) = (
-            Vec::from_iter(0..3 * MAX_CONCURRENT),
-            &Barrier::new(MAX_CONCURRENT),
-        );
+        let parts = Vec::from_iter(0..3 * MAX_CONCURRENT);
+        let barrier = &Barrier::new(MAX_CONCURRENT);
         let run = |part| async move {
             barrier.wait().await;
             part

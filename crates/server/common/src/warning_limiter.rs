@@ -20,7 +20,8 @@ impl WarningLimiter {
     pub fn admit(&self, now_ms: u64) -> Option<u64> {
         let mut state = self.0.lock();
         if now_ms.saturating_sub(state.period_start_ms) >= PERIOD_MS {
-            (state.period_start_ms, state.logged) = (now_ms, 0);
+            state.period_start_ms = now_ms;
+            state.logged = 0;
         }
         if state.logged >= MAX_PER_PERIOD {
             state.silenced += 1;

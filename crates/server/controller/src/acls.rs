@@ -53,7 +53,8 @@ impl Controller {
                 )
             })
             .collect();
-        let (mut records, mut results) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut results = Vec::new();
         for it in &request.creations {
             if let Err(text) = validate(it, has_networks) {
                 results.push(creation_error_result(ApiError::new(
@@ -93,7 +94,9 @@ impl Controller {
 
     /// Handles DeleteAcls. If the filters match too many ACLs, none is deleted.
     pub fn delete_acls(&self, request: &DeleteAclsRequest) -> ControllerResult<DeleteAclsResponse> {
-        let (mut doomed, mut filter_results, mut shown) = (BTreeSet::new(), Vec::new(), 0);
+        let mut doomed = BTreeSet::new();
+        let mut filter_results = Vec::new();
+        let mut shown = 0;
         for filter in &request.filters {
             if let Err(error) = validate_filter(filter) {
                 filter_results.push(filter_error_result(error));
@@ -214,14 +217,10 @@ pub fn to_acl(entry: &AccessControlEntry) -> Acl {
 }
 
 fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
-    let (resource_type, pattern_type) = (
-        ResourceType::from_code(acl.resource_type),
-        PatternType::from_code(acl.resource_pattern_type),
-    );
-    let (operation, permission_type) = (
-        AclOperation::from_code(acl.operation),
-        AclPermissionType::from_code(acl.permission_type),
-    );
+    let resource_type = ResourceType::from_code(acl.resource_type);
+    let pattern_type = PatternType::from_code(acl.resource_pattern_type);
+    let operation = AclOperation::from_code(acl.operation);
+    let permission_type = AclPermissionType::from_code(acl.permission_type);
     if resource_type == ResourceType::Cluster && acl.resource_name != Resource::CLUSTER.name {
         Err(format!(
             "The only valid name for the CLUSTER resource is {}",
@@ -302,10 +301,8 @@ fn find_matching<'a>(
 }
 
 fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> bool {
-    let (name, pattern) = (
-        filter.resource_name_filter.as_deref(),
-        entry.resource_name.as_str(),
-    );
+    let name = filter.resource_name_filter.as_deref();
+    let pattern = entry.resource_name.as_str();
     let has_the_name = name.is_none_or(|name| name == pattern);
     match (
         PatternType::from_code(filter.pattern_type_filter),

@@ -94,10 +94,8 @@ impl Controller {
             .iter()
             .filter_map(|one| self.cancel_balancer_move(one))
             .collect();
-        let (mut outcome, is_allowed) = (
-            BalancerOutcome::default(),
-            stored_settings(&self.image) == **settings,
-        );
+        let mut outcome = BalancerOutcome::default();
+        let is_allowed = stored_settings(&self.image) == **settings;
         for one in begin {
             match is_allowed.then(|| self.start_balancer_move(one)).flatten() {
                 None => _ = outcome.outdated.insert(one.name.clone()),
@@ -205,7 +203,8 @@ impl Controller {
             &default_directory,
             self.min_isr(topic),
         );
-        let (target_removing, target_adding) = (Vec::new(), Vec::new());
+        let target_removing = Vec::new();
+        let target_adding = Vec::new();
         PartitionChange {
             election: Election::Online,
             target_isr: isr,
@@ -220,7 +219,8 @@ impl Controller {
     /// Sets throttles without revalidating a topic's other configs: none depends on them, and an
     /// invalid one must not block re-replication.
     fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
-        let (mut records, mut outcome) = (Vec::new(), BalancerOutcome::default());
+        let mut records = Vec::new();
+        let mut outcome = BalancerOutcome::default();
         for ((name, list), own) in throttles
             .lists
             .iter()

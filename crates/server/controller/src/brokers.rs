@@ -662,7 +662,8 @@ impl Controller {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         } else if handover_pace == HandoverPace::Step {
             // Move leaderships first, because they cause the most downtime if the broker is killed.
-            let (leads, taken) = (self.leads_anything(id), Cell::new(0));
+            let leads = self.leads_anything(id);
+            let taken = Cell::new(0);
             self.move_leaders(removed, records, |partition| {
                 let is_next = taken.get() < PARTITIONS_PER_HANDOVER
                     && if leads {

@@ -149,10 +149,8 @@ impl Controller {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
         }
-        let (own, cluster) = (
-            self.configs_of(&ConfigResource::topic(topic)),
-            self.configs_of(&ConfigResource::broker_default()),
-        );
+        let own = self.configs_of(&ConfigResource::topic(topic));
+        let cluster = self.configs_of(&ConfigResource::broker_default());
         for &id in wanted.iter().filter(|id| !current.contains(id)) {
             let after = self.configs_of(&ConfigResource::broker(id));
             for before in current

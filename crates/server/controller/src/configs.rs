@@ -158,11 +158,9 @@ impl Controller {
         resources: impl Iterator<Item = (i8, &'a str, &'a T)>,
         change: impl Fn(&Controller, &ConfigResource, &'a T) -> Result<Vec<VersionedRecord>, ApiError>,
     ) -> (Vec<VersionedRecord>, Vec<ResourceResult>) {
-        let (mut results, mut wanted, mut duplicates) = (
-            Vec::new(),
-            Vec::<(ConfigResource, &T)>::new(),
-            BTreeSet::new(),
-        );
+        let mut results = Vec::new();
+        let mut wanted = Vec::<(ConfigResource, &T)>::new();
+        let mut duplicates = BTreeSet::new();
         for (type_, name, resource) in resources {
             let known = ConfigResourceType::from_code(type_)
                 .filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
@@ -199,7 +197,8 @@ impl Controller {
                 wanted.push((key, resource));
             }
         }
-        let (mut records, mut accepted) = (Vec::new(), PendingConfigs::default());
+        let mut records = Vec::new();
+        let mut accepted = PendingConfigs::default();
         for (resource, wanted) in wanted {
             let changed = change(self, &resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {

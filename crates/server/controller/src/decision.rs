@@ -106,7 +106,8 @@ impl Decision {
 
     /// Logs the decision. `offset` is the metadata log offset of its first record.
     pub fn log(&self, offset: i64) {
-        let (cause, partitions) = (self.cause.as_str(), self.partitions);
+        let cause = self.cause.as_str();
+        let partitions = self.partitions;
         if self.is_warning {
             tracing::warn!(cause, partitions, offset, "{}", self.text);
         } else {

@@ -255,7 +255,8 @@ impl Controller {
     }
 
     fn validate_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
-        let (current, new) = (self.metadata_version(), MetadataVersion(level));
+        let current = self.metadata_version();
+        let new = MetadataVersion(level);
         if new >= current || !current.changed_metadata_since(new) {
             return Ok(());
         }

@@ -250,8 +250,8 @@ impl Controller {
 
     /// Records that the previous controller left an open transaction that the image lacks.
     pub fn resume_transaction(&mut self) {
-        let (image, registration_offsets) =
-            (Arc::clone(&self.image), self.registration_offsets.clone());
+        let image = Arc::clone(&self.image);
+        let registration_offsets = self.registration_offsets.clone();
         self.transaction = Some(OpenTransaction {
             start_offset: self.next_offset,
             image,
@@ -308,8 +308,8 @@ impl Controller {
             match record {
                 MetadataRecord::BeginTransaction(_) => {
                     self.install_delta(&delta);
-                    let (image, registration_offsets) =
-                        (Arc::clone(&self.image), self.registration_offsets.clone());
+                    let image = Arc::clone(&self.image);
+                    let registration_offsets = self.registration_offsets.clone();
                     let open = OpenTransaction {
                         start_offset: offset,
                         image,

@@ -66,7 +66,8 @@ impl Controller {
                 .iter()
                 .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
                 .collect_map();
-            let (mut changes, mut repeated) = (BTreeMap::new(), false);
+            let mut changes = BTreeMap::new();
+            let mut repeated = false;
             for op in &entry.ops {
                 match changes.contains_key(op.key.as_str()) {
                     true => repeated = true,

@@ -29,7 +29,8 @@ impl Controller {
         &mut self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> ControllerResult<AlterPartitionReassignmentsResponse> {
-        let (mut records, conflicts) = (Vec::new(), conflicting_partitions(request));
+        let mut records = Vec::new();
+        let conflicts = conflicting_partitions(request);
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let changed = self.reassign(&topic.name, partition, request.allow_replication_factor_change).and_then(|record| {
@@ -198,7 +199,8 @@ impl Controller {
 /// Returns the partitions that a request lists with several targets. Differs: Kafka writes a record
 /// for each target, which together can leave fewer replicas than any target has.
 fn conflicting_partitions(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i32)> {
-    let (mut targets, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
+    let mut targets = BTreeMap::new();
+    let mut conflicts = BTreeSet::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let name = (topic.name.as_str(), partition.partition_index);

@@ -43,11 +43,9 @@ impl Controller {
                 ));
             }
             // A replica that missed the deletion must see these epochs as newer.
-            (
-                partition.isr,
-                partition.leader_epoch,
-                partition.partition_epoch,
-            ) = (vec![id], commit.leader_epoch, commit.leader_epoch);
+            partition.isr = vec![id];
+            partition.leader_epoch = commit.leader_epoch;
+            partition.partition_epoch = commit.leader_epoch;
         }
         Ok(commit.topic_id)
     }

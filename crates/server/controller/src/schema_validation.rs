@@ -126,10 +126,8 @@ impl Controller {
         existing: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
         let refuse = |text: String| ApiError::new(ErrorCode::InvalidConfig, text);
-        let (new, old) = (
-            ValidationRules::of(configs).map_err(refuse)?,
-            ValidationRules::of(existing).unwrap_or_default(),
-        );
+        let new = ValidationRules::of(configs).map_err(refuse)?;
+        let old = ValidationRules::of(existing).unwrap_or_default();
         let begins = (new.key.is_some() && old.key.is_none())
             || (new.value.is_some() && old.value.is_none());
         if !begins {

@@ -86,7 +86,9 @@ impl Controller {
         changes: &[CredentialChange<'_>],
         request: &AlterUserScramCredentialsRequest,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
-        let (mut mechanisms, mut removed, mut added) = (Vec::new(), Vec::new(), Vec::new());
+        let mut mechanisms = Vec::new();
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
         for change in changes {
             let (_, mechanism) = change.user_and_mechanism();
             if mechanisms.contains(&mechanism)

@@ -611,7 +611,8 @@ fn topics_are_deleted_by_name_or_id_but_not_both() {
         topic_id,
         ..Default::default()
     };
-    let (b, c) = (id("b"), id("c"));
+    let b = id("b");
+    let c = id("c");
     let topics = vec![
         state(Some("a"), Uuid::ZERO),
         state(None, b),
@@ -983,10 +984,8 @@ fn a_colocated_brokers_session_does_not_expire() {
     cluster.controller.set_time(1_000_000);
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
     // The new controller has had no heartbeat from its co-located broker yet.
-    let (image, next_offset) = (
-        Arc::clone(cluster.controller.image()),
-        cluster.controller.next_offset(),
-    );
+    let image = Arc::clone(cluster.controller.image());
+    let next_offset = cluster.controller.next_offset();
     cluster.controller.load_snapshot(image, next_offset);
     cluster.controller.set_time(2_000_000);
     assert_eq!(cluster.run(Controller::fence_stale_broker), Some(100));
@@ -994,8 +993,8 @@ fn a_colocated_brokers_session_does_not_expire() {
 
 /// Commits only the first two records of a heartbeat, and lets another controller take over.
 fn fail_over_within_heartbeat(cluster: &mut Cluster, broker_id: i32, want_shut_down: bool) {
-    let (broker_epoch, current_metadata_offset) =
-        (cluster.epoch(broker_id), cluster.controller.next_offset());
+    let broker_epoch = cluster.epoch(broker_id);
+    let current_metadata_offset = cluster.controller.next_offset();
     let request = BrokerHeartbeatRequest {
         broker_id,
         broker_epoch,
@@ -1005,10 +1004,8 @@ fn fail_over_within_heartbeat(cluster: &mut Cluster, broker_id: i32, want_shut_d
     };
     let records = cluster.controller.heartbeat(&request).records;
     cluster.apply(&records[..2]);
-    let (image, next_offset) = (
-        Arc::clone(cluster.controller.image()),
-        cluster.controller.next_offset(),
-    );
+    let image = Arc::clone(cluster.controller.image());
+    let next_offset = cluster.controller.next_offset();
     cluster.controller.load_snapshot(image, next_offset);
 }
 

@@ -12,10 +12,8 @@ impl Controller {
     /// Sets tiering explicitly on the topic, because Apache Kafka has no broker default for it, and
     /// because a later change of the default must not delete remote records.
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
-        let (broker, cluster) = (
-            self.configs_of(&ConfigResource::broker(self.node_id)),
-            self.configs_of(&ConfigResource::broker_default()),
-        );
+        let broker = self.configs_of(&ConfigResource::broker(self.node_id));
+        let cluster = self.configs_of(&ConfigResource::broker_default());
         if self.topic_policy.tiers_new_topics([broker, cluster])
             && !topic.starts_with("__")
             && !configs.contains_key(REMOTE_STORAGE_ENABLE)

@@ -49,7 +49,8 @@ impl Controller {
         request: &CreateTopicsRequest,
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<CreateTopicsResponse> {
-        let (mut seen, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
         for topic in &request.topics {
             if !seen.insert(topic.name.as_str()) {
                 duplicates.insert(topic.name.as_str());
@@ -67,7 +68,8 @@ impl Controller {
         let mut records = Vec::new();
         let too_many = self.planned_partitions(&wanted) > MAX_PARTITIONS_PER_REQUEST;
         let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-        let (mut shown, accepted) = (ResponseConfigCache::default(), PendingConfigs::default());
+        let mut shown = ResponseConfigCache::default();
+        let accepted = PendingConfigs::default();
         // Differs: Kafka compares a name only with existing topics, so one request can create two
         // topics whose names collide.
         let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
@@ -487,7 +489,8 @@ impl Controller {
         request: &CreatePartitionsRequest,
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<CreatePartitionsResponse> {
-        let (mut seen, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
         for topic in &request.topics {
             if !seen.insert(topic.name.as_str()) {
                 duplicates.insert(topic.name.as_str());
@@ -591,7 +594,8 @@ impl Controller {
             .iter()
             .filter(|id| !first.removing_replicas.contains(id))
             .count();
-        let (mut records, mut brokers) = (Vec::with_capacity(additional), BTreeSet::<i32>::new());
+        let mut records = Vec::with_capacity(additional);
+        let mut brokers = BTreeSet::<i32>::new();
         if let Some(assignments) = &wanted.assignments {
             for (assignment, index) in assignments.iter().zip(current..) {
                 self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
@@ -649,10 +653,8 @@ impl Controller {
             });
         };
         let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
-        let (mut names, mut ids): (Vec<&str>, Vec<Uuid>) = (
-            request.topic_names.iter().map(String::as_str).collect(),
-            Vec::new(),
-        );
+        let mut names: Vec<&str> = request.topic_names.iter().map(String::as_str).collect();
+        let mut ids: Vec<Uuid> = Vec::new();
         for topic in &request.topics {
             match &topic.name {
                 None if topic.topic_id.is_zero() => respond(

@@ -32,7 +32,8 @@ impl Controller {
         else {
             return Vec::new();
         };
-        let (mut records, mut revoked) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut revoked = Vec::new();
         for (user, id) in &store.revocations {
             if let Some(marker) = self.new_marker(&store.fingerprint(user, id.expose())) {
                 records.extend(self.credential_removals(user).into_iter().chain([marker]));
@@ -162,11 +163,9 @@ impl Controller {
 
     /// Returns the record for a marker, unless it exists. No password hashes to its key.
     fn new_marker(&self, fingerprint: &[u8]) -> Option<VersionedRecord> {
-        let (name, zeros, iterations) = (
-            marker_name(fingerprint),
-            Bytes::from_static(&[0; 64]),
-            UserStore::MECHANISM.min_iterations(),
-        );
+        let name = marker_name(fingerprint);
+        let zeros = Bytes::from_static(&[0; 64]);
+        let iterations = UserStore::MECHANISM.min_iterations();
         let unusable = ScramUser {
             salt: zeros.clone(),
             stored_key: zeros.clone(),

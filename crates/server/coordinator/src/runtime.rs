@@ -433,7 +433,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         drop(shards);
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
-        let (log, clock) = (Arc::clone(&self.log), Arc::clone(&self.clock));
+        let log = Arc::clone(&self.log);
+        let clock = Arc::clone(&self.clock);
         let reads = PendingReads::new(
             partition,
             Arc::clone(&self.new_shard),

@@ -348,7 +348,8 @@ impl FetchSessions {
         slot.size = session.index.len();
         drop(state);
         session.epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
-        let (wanted, next_epoch) = (session.begin_request(params, now_ms), session.epoch);
+        let wanted = session.begin_request(params, now_ms);
+        let next_epoch = session.epoch;
         drop(session);
         Ok(FetchContext {
             wanted,
@@ -552,7 +553,9 @@ impl FetchSession {
             * count as u64
             / IDLE_REREAD_INTERVAL_MS) as usize;
         if self.reader != params.reader || self.is_privileged != params.is_privileged {
-            (self.reader, self.is_privileged, due) = (params.reader, params.is_privileged, count);
+            self.reader = params.reader;
+            self.is_privileged = params.is_privileged;
+            due = count;
         }
         if due > 0 {
             for at in self.sweep_at..self.sweep_at + due {

@@ -170,10 +170,9 @@ impl InterBrokerClient {
         broker: i32,
         request: &R,
     ) -> Option<R::Response> {
-        let (image, connections) = (
-            self.metadata.image(),
-            NodeConnections::with_credentials(self.options.clone(), self.credentials.clone()),
-        );
+        let image = self.metadata.image();
+        let connections =
+            NodeConnections::with_credentials(self.options.clone(), self.credentials.clone());
         connections
             .call(
                 Purpose::Coordination(R::KEY),

@@ -460,17 +460,17 @@ mod tests {
     #[test]
     fn tasks_run_although_every_worker_is_blocked_and_none_panics_at_the_stop() {
         let runtime = Workers::start().expect("a runtime");
-        let (workers, count) = (
-            WORKERS.get().expect("started"),
-            runtime.metrics().num_workers() - 1,
-        );
+        let workers = WORKERS.get().expect("started");
+        let count = runtime.metrics().num_workers() - 1;
         let (events, seen) = mpsc::channel();
         let disk = Arc::new(Mutex::new(()));
         let hang = lock(&disk);
         // Each task wakes another into its worker's LIFO slot before it blocks.
         let block = || {
-            let ((wake, woken), disk) = (oneshot::channel(), Arc::clone(&disk));
-            let (waiting, blocking) = (events.clone(), events.clone());
+            let (wake, woken) = oneshot::channel();
+            let disk = Arc::clone(&disk);
+            let waiting = events.clone();
+            let blocking = events.clone();
             runtime.spawn(Task::new(async move {
                 waiting.send("waits").expect("received");
                 woken.await.expect("sent");

@@ -91,7 +91,8 @@ async fn run_check(node: Arc<Node>, check: StopCheck) -> Option<&'static str> {
 }
 
 fn client_config(node: &Node) -> anyhow::Result<ClientConfig> {
-    let (image, config) = (node.image(), node.config());
+    let image = node.image();
+    let config = node.config();
     let addresses: Vec<String> = image
         .cluster
         .brokers

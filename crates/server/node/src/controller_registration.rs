@@ -38,7 +38,8 @@ async fn keep_registered(
     registration: ControllerRegistrationRequest,
 ) {
     let id = registration.controller_id;
-    let (mut pause, mut was_registered) = (INITIAL_BACKOFF, false);
+    let mut pause = INITIAL_BACKOFF;
+    let mut was_registered = false;
     loop {
         let image = metadata
             .wait_for(|image| needs_registration(image, &registration))

@@ -61,7 +61,8 @@ struct WatchedBroker {
 
 impl WatchedBroker {
     fn hurry(&mut self) {
-        (self.next_probe, self.pause) = (Instant::now(), INITIAL_BACKOFF);
+        self.next_probe = Instant::now();
+        self.pause = INITIAL_BACKOFF;
     }
 }
 
@@ -89,11 +90,9 @@ pub(crate) async fn run(node: Arc<Node>) {
              broker.session.timeout.ms"
         );
     }
-    let (mut images, mut leader, mut shutdown) = (
-        node.metadata.subscribe(),
-        node.controller.leader(),
-        node.shutdown_signal(),
-    );
+    let mut images = node.metadata.subscribe();
+    let mut leader = node.controller.leader();
+    let mut shutdown = node.shutdown_signal();
     let unknown = QuorumLeader {
         id: -1,
         epoch: -1,

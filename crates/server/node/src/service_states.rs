@@ -61,7 +61,8 @@ pub(crate) fn notify_subscribers() {
 /// starts are not counted, and leave no warning once it runs.
 pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String, has_run: bool) {
     update(name, |service| {
-        (service.state, service.last_end) = (State::Restarting, Some((now_ms, cause)));
+        service.state = State::Restarting;
+        service.last_end = Some((now_ms, cause));
         service.ends += u64::from(has_run);
     });
 }

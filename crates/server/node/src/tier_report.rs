@@ -65,8 +65,10 @@ fn why_unrestorable(
     backups: &BackupLoop,
     partition: &Partition,
 ) -> Option<Unrestorable> {
-    let (name, log) = (partition.topic_partition(), partition.leader_log(-1).ok()?);
-    let (topic, drains) = (name.topic.as_str(), broker.replicas.is_draining(name));
+    let name = partition.topic_partition();
+    let log = partition.leader_log(-1).ok()?;
+    let topic = name.topic.as_str();
+    let drains = broker.replicas.is_draining(name);
     if is_tiering_topic(topic) || log.log_start_offset() >= log.high_watermark() {
         return None;
     }

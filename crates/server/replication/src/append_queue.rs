@@ -175,10 +175,12 @@ mod tests {
     async fn concurrent_heavy_appends_are_limited() {
         const PERMITS: usize = 2;
         let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), PERMITS));
-        let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let running = Arc::new(AtomicUsize::new(0));
+        let most = Arc::new(AtomicUsize::new(0));
         let appends = (0..20).map(|number| {
-            let (queue, running, most) =
-                (Arc::clone(&queue), Arc::clone(&running), Arc::clone(&most));
+            let queue = Arc::clone(&queue);
+            let running = Arc::clone(&running);
+            let most = Arc::clone(&most);
             tokio::spawn(async move {
                 let append = || {
                     most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);

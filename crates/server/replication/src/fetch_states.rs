@@ -364,14 +364,12 @@ impl FetchStates {
         else {
             return;
         };
-        let (now_ms, failures) = (
-            self.host.clock.monotonic_ms(),
-            if outcome.is_ok() {
-                0
-            } else {
-                rebuilds.failures + 1
-            },
-        );
+        let now_ms = self.host.clock.monotonic_ms();
+        let failures = if outcome.is_ok() {
+            0
+        } else {
+            rebuilds.failures + 1
+        };
         *rebuilds = Rebuilds {
             running: None,
             next_skip_ms: now_ms

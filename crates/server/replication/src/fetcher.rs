@@ -256,7 +256,8 @@ impl Fetchers {
         if state.is_stopped {
             return;
         }
-        let (broker_id, image) = (self.context.host.broker_id, self.context.host.image());
+        let broker_id = self.context.host.broker_id;
+        let image = self.context.host.image();
         let is_stopping = image
             .cluster
             .broker(broker_id)
@@ -594,7 +595,8 @@ impl Fetcher {
         if cause.is_none() && self.outages.is_none() {
             return;
         }
-        let (leader, image) = (self.leader, self.context.host.image());
+        let leader = self.leader;
+        let image = self.context.host.image();
         let endpoint = image
             .cluster
             .broker(leader)
@@ -660,8 +662,10 @@ impl Fetcher {
         let Some((partition, epoch)) = self.copies.followed(key) else {
             return;
         };
-        let (mut sender, leader) = (self.copies.suspend(key, cause), self.leader);
-        let (context, inbox) = (Arc::clone(&self.context), Arc::clone(&self.inbox));
+        let mut sender = self.copies.suspend(key, cause);
+        let leader = self.leader;
+        let context = Arc::clone(&self.context);
+        let inbox = Arc::clone(&self.inbox);
         let rebuild = async move {
             let rebuilder = context
                 .rebuilder

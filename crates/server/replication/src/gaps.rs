@@ -96,13 +96,15 @@ impl Gaps {
             .caught_up_under
             .as_ref()
             .is_some_and(|known| Arc::ptr_eq(known, config));
-        let (mut next_offset, mut len) = (fetch_offset, 0);
+        let mut next_offset = fetch_offset;
+        let mut len = 0;
         for batch in Batches::new(records).map_while(Result::ok) {
             let base_offset = batch.header().base_offset;
             if base_offset > next_offset && (is_never_compacted || next_offset >= high_watermark) {
                 return (&records[..len], Some(next_offset..base_offset));
             }
-            (next_offset, len) = (batch.header().next_offset(), len + batch.bytes().len());
+            next_offset = batch.header().next_offset();
+            len = len + batch.bytes().len();
         }
         (records, None)
     }

@@ -125,7 +125,8 @@ impl FlushTimer {
         let Some(log) = self.log.upgrade() else {
             return;
         };
-        let (begun_ms, end_offset) = (self.queue.clock.monotonic_ms(), log.log_end_offset());
+        let begun_ms = self.queue.clock.monotonic_ms();
+        let end_offset = log.log_end_offset();
         // Ignore the error: a failed flush takes the log directory offline by itself.
         let _ = log.flush();
         self.at_ms.store(NO_FLUSH_SCHEDULED, Ordering::SeqCst);

@@ -252,10 +252,8 @@ mod tests {
 
     #[test]
     fn a_change_that_the_controller_has_not_made_is_counted() {
-        let (host, topic_id) = (
-            Arc::new(Host::new(1, SystemClock::shared(), 1000)),
-            Uuid::from_u128(1000),
-        );
+        let host = Arc::new(Host::new(1, SystemClock::shared(), 1000));
+        let topic_id = Uuid::from_u128(1000);
         let registration = PartitionRegistration {
             replicas: vec![1, 2],
             directories: Vec::new(),

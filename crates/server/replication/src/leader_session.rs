@@ -108,7 +108,8 @@ impl LeaderSession {
 
     /// Fills in the session and partition fields of a Fetch request.
     pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
-        (request.session_id, request.session_epoch) = (self.id, self.epoch);
+        request.session_id = self.id;
+        request.session_epoch = self.epoch;
         let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
             if request
                 .topics

@@ -325,7 +325,9 @@ impl Sim {
         });
         let broker = self.broker(id);
         broker.epoch = Some(epoch);
-        (broker.is_fetching, broker.is_asking, broker.followers) = (false, false, None);
+        broker.is_fetching = false;
+        broker.is_asking = false;
+        broker.followers = None;
         // A broker must see its own registration before serving. Otherwise it could lead again in
         // the same epoch in which it lost records.
         self.publish(id, self.metadata.len() - 1);
@@ -337,10 +339,8 @@ impl Sim {
         broker_epoch: i64,
         change: &IsrChange,
     ) -> Result<Vec<i32>, ErrorCode> {
-        let (known, cluster) = (
-            self.registered(),
-            &self.metadata.last().expect("never empty").cluster,
-        );
+        let known = self.registered();
+        let cluster = &self.metadata.last().expect("never empty").cluster;
         if cluster
             .broker(from)
             .is_none_or(|broker| broker.epoch != broker_epoch)
@@ -369,7 +369,8 @@ impl Sim {
         let now_ms = self.now_ms;
         let metadata = self.metadata[next].clone();
         let broker = self.broker(id);
-        (broker.seen, broker.cluster) = (next, metadata.cluster);
+        broker.seen = next;
+        broker.cluster = metadata.cluster;
         let Some(partition) = metadata
             .partition
             .filter(|it| it.partition_epoch >= broker.partition.partition_epoch)
@@ -405,7 +406,8 @@ impl Sim {
 
     fn append(&mut self, id: i32) {
         self.next_value += 1;
-        let (value, now_ms) = (self.next_value, self.now_ms);
+        let value = self.next_value;
+        let now_ms = self.now_ms;
         let is_over = self.is_healed && self.last_appends == 0;
         let broker = self.broker(id);
         if broker.epoch.is_none() || broker.followers.is_none() || is_over {

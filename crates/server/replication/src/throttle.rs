@@ -95,7 +95,8 @@ impl Throttle {
     }
 
     pub fn record(&self, bytes: usize, now_ms: u64) {
-        let (second, bytes) = (now_ms / 1000, bytes as u64);
+        let second = now_ms / 1000;
+        let bytes = bytes as u64;
         let mut used = self.used.lock();
         match used.back_mut() {
             Some((latest, sum)) if *latest == second => *sum += bytes,

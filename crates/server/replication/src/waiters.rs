@@ -209,7 +209,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_wake_up_before_the_sleep_is_not_lost() {
-        let (set, waiter) = (Arc::new(WaiterSet::default()), Waiter::new());
+        let set = Arc::new(WaiterSet::default());
+        let waiter = Waiter::new();
         let _registration = set.register(&waiter);
         set.wake_all();
         waiter.woken().await;
@@ -218,10 +219,8 @@ mod tests {
     #[test]
     fn chained_waiters_all_wake_even_if_the_first_is_cancelled() {
         for gives_up in [false, true] {
-            let (set, waiters) = (
-                Arc::new(WaiterSet::default()),
-                [(); 3].map(|()| Waiter::new()),
-            );
+            let set = Arc::new(WaiterSet::default());
+            let waiters = [(); 3].map(|()| Waiter::new());
             let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
             let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
             let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
@@ -249,8 +248,11 @@ mod tests {
 
     #[test]
     fn a_watch_fires_once_even_for_a_change_before_it_was_added() {
-        let (set, dirty) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()));
-        let (early, late, seen) = (dirty.watch(1), dirty.watch(2), set.wake_ups());
+        let set = WaiterSet::default();
+        let dirty = Arc::new(DirtyPartitions::default());
+        let early = dirty.watch(1);
+        let late = dirty.watch(2);
+        let seen = set.wake_ups();
         set.watch(early.watch(), seen);
         assert!(dirty.take().is_empty());
         set.wake_all();
@@ -261,11 +263,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_partition_change_before_the_sleep_is_not_lost() {
-        let (set, dirty, waiter) = (
-            WaiterSet::default(),
-            Arc::new(DirtyPartitions::default()),
-            Waiter::new(),
-        );
+        let set = WaiterSet::default();
+        let dirty = Arc::new(DirtyPartitions::default());
+        let waiter = Waiter::new();
         let guard = dirty.watch(0);
         set.watch(guard.watch(), set.wake_ups());
         set.wake_all();
@@ -275,7 +275,8 @@ mod tests {
 
     #[test]
     fn ended_watches_do_not_pile_up_in_an_idle_partition() {
-        let (set, dirty) = (WaiterSet::default(), Arc::new(DirtyPartitions::default()));
+        let set = WaiterSet::default();
+        let dirty = Arc::new(DirtyPartitions::default());
         (0..100).for_each(|place| set.watch(dirty.watch(place).watch(), 0));
         assert_eq!(set.lock().watches.len(), 1);
     }
@@ -283,7 +284,8 @@ mod tests {
     #[test]
     fn a_dropped_registration_leaves_nothing_behind() {
         let set = Arc::new(WaiterSet::default());
-        let (a, b) = (Waiter::new(), Waiter::new());
+        let a = Waiter::new();
+        let b = Waiter::new();
         let first = set.register(&a);
         let second = set.register(&b);
         drop(first);

@@ -78,11 +78,9 @@ impl BatchCursor {
     pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, InvalidBatch> {
         let header = BatchHeader::parse(bytes)
             .map_err(|_| self.invalid_batch("no batch of format 2 begins"))?;
-        let (first, last, size) = (
-            header.base_offset,
-            header.last_offset(),
-            header.size_bytes(),
-        );
+        let first = header.base_offset;
+        let last = header.last_offset();
+        let size = header.size_bytes();
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
             return Err(self.invalid_batch(format!("a batch claims to have {size} bytes")));
         }
@@ -283,7 +281,8 @@ impl SegmentVerifier {
     }
 
     fn index(&mut self, header: &BatchHeader) {
-        let (position, before) = (self.walk.position, self.latest.0);
+        let position = self.walk.position;
+        let before = self.latest.0;
         let points_here = |entry: OffsetPosition| {
             u64::try_from(entry.position) == Ok(position) && entry.offset >= header.base_offset
         };

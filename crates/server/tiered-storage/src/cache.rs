@@ -336,7 +336,8 @@ impl State {
         };
         let pool = &mut self.pools[key.1 as usize];
         self.tick += 1;
-        (entry.tick, entry.weight) = (Some(self.tick), weight);
+        entry.tick = Some(self.tick);
+        entry.weight = weight;
         pool.by_use.insert(self.tick, (key, Instant::now()));
         pool.bytes += weight;
     }

@@ -165,10 +165,8 @@ impl Config {
     fn read_keys(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         self.encrypts = settings.flag("encryption.enabled", false)?;
         self.has_encryption_setting = settings.text("encryption.enabled").is_some();
-        let (active, ids) = (
-            settings.text("encryption.key.pair.id"),
-            settings.text("encryption.key.pairs"),
-        );
+        let active = settings.text("encryption.key.pair.id");
+        let ids = settings.text("encryption.key.pairs");
         for id in ids.unwrap_or_default().split(',').map(str::trim) {
             settings.known.extend(
                 ["public", "private"]

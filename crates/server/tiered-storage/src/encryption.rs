@@ -81,7 +81,8 @@ impl Keys {
 
     /// Returns a new data key, and its wrapped form `KEYID:BASE64`.
     pub(crate) fn new_data_key(&self, aad: Vec<u8>) -> Result<(DataKey, String), RemoteError> {
-        let (id, secret) = (&self.active, random_bytes::<32>()?);
+        let id = &self.active;
+        let secret = random_bytes::<32>()?;
         let pair = self.by_id.get(id).ok_or_else(|| {
             RemoteError::Key(format!("the key '{id}' is not in encryption.key.pairs"))
         })?;

@@ -143,7 +143,8 @@ impl History {
 
     /// Returns the segment's offset range that belongs to this history.
     pub fn offsets_of(&self, segment: &SegmentMetadata) -> Range<i64> {
-        let (ours, theirs) = (&self.leader_epochs, &segment.leader_epochs);
+        let ours = &self.leader_epochs;
+        let theirs = &segment.leader_epochs;
         let start = ours
             .first()
             .into_iter()

@@ -59,9 +59,8 @@ pub(crate) fn position_at_or_after(
     base_offset: i64,
     offset: i64,
 ) -> Option<OffsetPosition> {
-    let (entries, parse) = (index.as_chunks::<8>().0, |entry: &[u8; 8]| {
-        OffsetPosition::parse(entry, base_offset)
-    });
+    let entries = index.as_chunks::<8>().0;
+    let parse = |entry: &[u8; 8]| OffsetPosition::parse(entry, base_offset);
     entries
         .get(entries.partition_point(|entry| parse(entry).offset < offset))
         .map(parse)

@@ -127,7 +127,8 @@ pub(crate) fn encode_custom_metadata(
     prefix: &str,
     path: &str,
 ) -> Option<Bytes> {
-    let (mut size, mut zigzag) = (Vec::new(), stored_bytes << 1);
+    let mut size = Vec::new();
+    let mut zigzag = stored_bytes << 1;
     while zigzag >= 0x80 {
         size.push(zigzag as u8 | 0x80);
         zigzag >>= 7;
@@ -157,14 +158,17 @@ pub(crate) fn encode_custom_metadata(
 pub(crate) fn parse_custom_location(
     custom: &Bytes,
 ) -> Result<(Option<String>, Option<String>), DecodeError> {
-    let (mut reader, mut prefix, mut path) = (Reader::new(custom.clone()), None, None);
+    let mut reader = Reader::new(custom.clone());
+    let mut prefix = None;
+    let mut path = None;
     let count = if custom.is_empty() {
         0
     } else {
         reader.uvarint()?
     };
     for _ in 0..count {
-        let (tag, len) = (reader.uvarint()?, reader.uvarint()?);
+        let tag = reader.uvarint()?;
+        let len = reader.uvarint()?;
         let mut value = Reader::new(reader.take(len as usize)?);
         match tag {
             1 => prefix = value.nullable_string(true)?,

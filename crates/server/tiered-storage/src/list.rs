@@ -132,8 +132,9 @@ impl SegmentList {
             return;
         };
         if self.topic.is_empty() {
-            (self.topic, self.topic_id, self.partition) =
-                (segment.topic.clone(), segment.topic_id, segment.partition);
+            self.topic = segment.topic.clone();
+            self.topic_id = segment.topic_id;
+            self.partition = segment.partition;
         }
         if self.entries.len() == self.entries.capacity() {
             // Grow by 25%, because doubling would waste up to 64 bytes per segment.

@@ -85,10 +85,8 @@ impl LogStarts {
         topic_id: Uuid,
         partition: i32,
     ) -> Result<LogStarts, RemoteError> {
-        let (folder, mut starts) = (
-            format!("{}{partition}/", topic_folder(storage, topic_id)),
-            Vec::new(),
-        );
+        let folder = format!("{}{partition}/", topic_folder(storage, topic_id));
+        let mut starts = Vec::new();
         for object in storage.bucket().list(&folder).await? {
             let name = object.key.strip_prefix(&folder).unwrap_or_default();
             // Skip unrelated files such as `.DS_Store`.

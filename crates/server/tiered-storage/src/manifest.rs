@@ -267,7 +267,8 @@ fn chunks_from_json(
     is_encrypted: bool,
 ) -> Result<ChunkIndex, String> {
     const INVALID_CHUNK_SIZES: &str = "the sizes of its chunks are impossible";
-    let (chunk_size, file_size) = (json.original_chunk_size, json.original_file_size);
+    let chunk_size = json.original_chunk_size;
+    let file_size = json.original_file_size;
     require(
         chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64,
         INVALID_CHUNK_SIZES,
@@ -301,7 +302,8 @@ fn chunks_from_json(
 }
 
 fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
-    let (mut sizes, mut position) = ([0; 5], 0);
+    let mut sizes = [0; 5];
+    let mut position = 0;
     let places = [
         json.offset,
         json.timestamp,

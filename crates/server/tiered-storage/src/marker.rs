@@ -35,7 +35,8 @@ impl OwnerMarker {
     }
 
     pub fn to_bytes(&self) -> Bytes {
-        let (store_id, token) = (self.store_id.to_string(), self.token.to_string());
+        let store_id = self.store_id.to_string();
+        let token = self.token.to_string();
         json!({"clusterId": self.cluster_id, "storeId": store_id, "token": token, "crc": self.crc()}).to_string().into()
     }
 
@@ -301,7 +302,8 @@ mod tests {
 
     #[test]
     fn only_the_cluster_with_the_token_owns_its_first_store() {
-        let (mut notes, id) = (OwnerLog::default(), Uuid::from_u128);
+        let mut notes = OwnerLog::default();
+        let id = Uuid::from_u128;
         assert_eq!(notes.judge(&MarkerState::Nothing, "a"), OwnerStatus::Free);
         for note in [
             OwnerRecord::from_token(1, 0, id(5)),

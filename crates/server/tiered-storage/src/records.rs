@@ -79,7 +79,9 @@ impl Event {
         let malformed = |error: DecodeError| error.to_string();
         let mut reader = Reader::new(value);
         let mut number = || reader.uvarint().map_err(malformed);
-        let (frame, kind, version) = (number()?, number()?, number()?);
+        let frame = number()?;
+        let kind = number()?;
+        let version = number()?;
         if frame != u32::from(FRAME_VERSION) || kind > 3 || version != 0 {
             return Err(format!(
                 "unknown frame {frame}, type {kind} or version {version}"
@@ -153,7 +155,9 @@ impl Event {
     /// Encodes the event. Rejects segment metadata that would make Kafka's reader fail.
     pub fn encode(&self) -> Result<Bytes, String> {
         let it = &self.segment;
-        let (name, id, partition) = (it.topic.clone(), it.topic_id, it.partition);
+        let name = it.topic.clone();
+        let id = it.topic_id;
+        let partition = it.partition;
         let body = if self.is_update {
             let topic_id_partition = updated::TopicIdPartitionEntry {
                 name,

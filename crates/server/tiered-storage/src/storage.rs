@@ -287,7 +287,8 @@ impl RemoteStorage {
     }
 
     fn key(&self, segment: &SegmentMetadata, suffix: &str) -> Result<String, RemoteError> {
-        let (prefix, path) = (&self.0.config.prefix, self.0.layout.path(segment));
+        let prefix = &self.0.config.prefix;
+        let path = self.0.layout.path(segment);
         let usual = format!("{prefix}{path}.{suffix}");
         let (Layout::Aiven, Some(custom)) = (self.0.layout, &segment.custom_metadata) else {
             return Ok(usual);

@@ -23,7 +23,8 @@ use super::{Key, MAX_SEGMENTS_PER_BATCH, Tiering, text};
 const INTERVALS_FOR_LEADER: i64 = 10;
 
 pub(super) async fn run(tiering: Arc<Tiering>) {
-    let (mut swept, mut failures) = (BTreeSet::new(), 0_u32);
+    let mut swept = BTreeSet::new();
+    let mut failures = 0_u32;
     loop {
         match run_cleanup_round(&tiering, &mut swept).await {
             Ok(next_ms) => {
@@ -89,17 +90,16 @@ async fn run_cleanup_round(
             .long("remote.log.manager.task.interval.ms")
             .saturating_mul(INTERVALS_FOR_LEADER)
     };
-    let (mut times, mut outcome) = (Vec::<i64>::new(), Ok(()));
+    let mut times = Vec::<i64>::new();
+    let mut outcome = Ok(());
     for (&topic_id, topic) in &noted {
         let due_ms = topic
             .deleted_ms
             .saturating_add(config.long("remote.log.deleted.topic.retention.ms"))
             .saturating_add(delay_ms);
         // Schedule a second sweep, because an in-flight upload can complete after the first.
-        let (last_ms, now_ms) = (
-            due_ms.saturating_add(config.long("remote.log.sweep.interval.ms")),
-            tiering.clock.now_ms(),
-        );
+        let last_ms = due_ms.saturating_add(config.long("remote.log.sweep.interval.ms"));
+        let now_ms = tiering.clock.now_ms();
         times.extend([due_ms, last_ms].into_iter().find(|&ms| ms > now_ms));
         if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
             continue;

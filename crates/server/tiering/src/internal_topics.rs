@@ -97,10 +97,8 @@ impl Cursor {
                     visit(record);
                 }
             }
-            (self.next_offset, self.last_epoch) = (
-                batch.header().next_offset(),
-                batch.header().partition_leader_epoch,
-            );
+            self.next_offset = batch.header().next_offset();
+            self.last_epoch = batch.header().partition_leader_epoch;
         }
         Ok(())
     }
@@ -252,7 +250,8 @@ impl InternalTopics {
         index: i32,
         request: &R,
     ) -> Result<R::Response, String> {
-        let (image, name) = (self.replicas.image(), &topic.name);
+        let image = self.replicas.image();
+        let name = &topic.name;
         let leader = topic
             .partition(index)
             .and_then(|it| image.cluster.broker(it.leader));
@@ -281,10 +280,8 @@ impl InternalTopics {
         records: &[(Option<Bytes>, Option<Bytes>)],
     ) -> Result<i64, String> {
         let batch = {
-            let (mut batch, now_ms) = (
-                BatchBuilder::new(Compression::None),
-                self.replicas.host().clock.now_ms(),
-            );
+            let mut batch = BatchBuilder::new(Compression::None);
+            let now_ms = self.replicas.host().clock.now_ms();
             for (key, value) in records {
                 batch
                     .append(now_ms, key.as_deref(), value.as_deref(), &[])

@@ -192,7 +192,8 @@ impl Tiering {
             &self,
         ))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
-        let (mut next_round, mut late) = (Instant::now() + self.interval(), BTreeSet::new());
+        let mut next_round = Instant::now() + self.interval();
+        let mut late = BTreeSet::new();
         self.tier.updates.wake_all();
         loop {
             let (mut names, wakes_all) = self.tier.updates.take();

@@ -228,7 +228,8 @@ impl Shard {
             ready_at: before.ready_at.or(Some(high_watermark)),
             ..before
         };
-        let (index, mut changed) = (before.cursor.partition, BTreeSet::<Key>::new());
+        let index = before.cursor.partition;
+        let mut changed = BTreeSet::<Key>::new();
         let advanced = progress.cursor.advance(bytes, &mut |record| match record
             .value
             .map_or(Ok(None), Event::decode)
@@ -254,7 +255,8 @@ impl Shard {
         if progress.is_ready() && !before.is_ready() {
             changed.extend(lists.keys().copied());
         }
-        let (updates, image) = (&tiering.tier.updates, tiering.replicas.image());
+        let updates = &tiering.tier.updates;
+        let image = tiering.replicas.image();
         updates.wake(
             changed
                 .iter()
@@ -284,8 +286,8 @@ impl Tiering {
                 self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
             let mut records = Vec::new();
             for event in batch {
-                (event.segment.broker_id, event.segment.event_timestamp_ms) =
-                    (self.broker_id(), self.clock.now_ms());
+                event.segment.broker_id = self.broker_id();
+                event.segment.event_timestamp_ms = self.clock.now_ms();
                 records.push((None, Some(event.encode()?)));
             }
             let end_offset = self
@@ -334,7 +336,8 @@ impl Tiering {
 
 /// Creates `__remote_log_metadata` on demand, and runs one reader task per leader broker.
 pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
-    let (lists, mut readers) = (&tiering.tier.lists, JoinSet::new());
+    let lists = &tiering.tier.lists;
+    let mut readers = JoinSet::new();
     loop {
         let topic = tiering
             .metadata
@@ -392,7 +395,8 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
 
 /// Retries creating `__remote_log_metadata` until the future is dropped.
 async fn create(tiering: &Tiering) {
-    let (lists, settings) = (&tiering.tier.lists, &tiering.tier.settings);
+    let lists = &tiering.tier.lists;
+    let settings = &tiering.tier.settings;
     while !lists.is_wanted.load(Ordering::Acquire) {
         lists.wanted.notified().await;
     }
@@ -418,7 +422,9 @@ async fn create(tiering: &Tiering) {
 
 /// Consumes the `__remote_log_metadata` partitions led by one broker.
 async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Shard>>) {
-    let (topics, mut failures, mut waits) = (tiering.metadata_topic.detached(), 0_u32, false);
+    let topics = tiering.metadata_topic.detached();
+    let mut failures = 0_u32;
+    let mut waits = false;
     loop {
         let problem = read_once(&tiering, &topics, &topic, &shards, waits)
             .await
@@ -462,7 +468,8 @@ async fn read_once(
         .into_iter()
         .enumerate()
     {
-        let (shard, index) = (&shards[at], cursors[at].partition);
+        let shard = &shards[at];
+        let index = cursors[at].partition;
         let result = match fetched {
             Ok(FetchResult::Records {
                 bytes,

@@ -78,7 +78,8 @@ impl Tiering {
     /// Stores a log start together with all that are waiting. If it is alone or that fails, it
     /// gets an object of its own.
     async fn store_with_others(&self, key: Key, epoch: i32, offset: i64) -> Result<(), String> {
-        let (queue, storage) = (&self.start_queue, self.storage());
+        let queue = &self.start_queue;
+        let storage = self.storage();
         queue.waiting.lock().insert(key, (epoch, offset));
         // Let the other partitions of a request join.
         tokio::task::yield_now().await;

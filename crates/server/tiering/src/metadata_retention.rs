@@ -51,11 +51,9 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
     let Ok(log) = partition.leader_log(leader_epoch) else {
         return Ok(());
     };
-    let (start, end, this) = (
-        log.log_start_offset(),
-        tiering.tier.lists.loaded_until(index),
-        Arc::clone(tiering),
-    );
+    let start = log.log_start_offset();
+    let end = tiering.tier.lists.loaded_until(index);
+    let this = Arc::clone(tiering);
 
     // Each deletion makes all brokers reload the partition, so it must remove at least this many
     // records, and a third of the partition.
@@ -96,10 +94,8 @@ fn find_obsolete_records(
     log: &Log,
     end: i64,
 ) -> Result<(i64, BTreeMap<Key, SegmentMetadata>), String> {
-    let (mut cursor, image) = (
-        Cursor::new(log.topic_partition().partition, log.log_start_offset()),
-        tiering.replicas.image(),
-    );
+    let mut cursor = Cursor::new(log.topic_partition().partition, log.log_start_offset());
+    let image = tiering.replicas.image();
     let mut last_deleted = BTreeMap::new();
     loop {
         let mut records = Vec::new();

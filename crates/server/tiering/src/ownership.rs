@@ -211,7 +211,8 @@ impl Tiering {
             return Ok(());
         };
         while cursor.next_offset < log.log_end_offset() {
-            let (log, offset) = (Arc::clone(&log), cursor.next_offset);
+            let log = Arc::clone(&log);
+            let offset = cursor.next_offset;
             let bytes = self
                 .limits
                 .on_disk(move || log.read_verified(offset, 1 << 20).map_err(text))
@@ -303,7 +304,8 @@ impl Tiering {
                         .await?
                 }
                 (OwnerStatus::Ours, _) if has_changed => {
-                    (state.unwritten, state.renewed_at) = (None, Some(Instant::now()));
+                    state.unwritten = None;
+                    state.renewed_at = Some(Instant::now());
                     return Ok(());
                 }
                 (OwnerStatus::Ours, _)

@@ -150,7 +150,8 @@ struct Role {
 
 impl Role {
     fn from_metadata(tiering: &Tiering, partition: &Partition) -> Role {
-        let (image, name) = (tiering.replicas.image(), partition.topic_partition());
+        let image = tiering.replicas.image();
+        let name = partition.topic_partition();
         let registration = image
             .topics
             .topic_by_id(partition.topic_id())
@@ -166,24 +167,25 @@ impl Role {
 }
 
 pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
-    let (mut memory, partition) = (TaskState::default(), &*replica.partition);
+    let mut memory = TaskState::default();
+    let partition = &*replica.partition;
     loop {
         let role = Role::from_metadata(&tiering, partition);
         if memory.role.replace(role) != Some(role) {
-            (memory.failures, memory.unannounced, memory.missing) =
-                (BTreeMap::new(), None, Vec::new());
-            (
-                memory.has_learned_start,
-                memory.stored_start,
-                memory.awaits_list_since_ms,
-            ) = (false, 0, None);
+            memory.failures = BTreeMap::new();
+            memory.unannounced = None;
+            memory.missing = Vec::new();
+            memory.has_learned_start = false;
+            memory.stored_start = 0;
+            memory.awaits_list_since_ms = None;
             let status = PartitionStatus::new(partition.topic_partition().clone());
             *replica.status.lock() = PartitionStatus {
                 is_leader: role.leader_epoch.is_some(),
                 ..status
             };
         }
-        (memory.due_ms, memory.awaited_offset) = (None, None);
+        memory.due_ms = None;
+        memory.awaited_offset = None;
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
         let mut has_changes = false;
         let role_has_changed = async {
@@ -291,7 +293,8 @@ struct TieringRound<'a> {
 impl TieringRound<'_> {
     /// Compares the log with the segment list, and updates the log's highest uploaded offset.
     fn look(&mut self) -> Result<(), String> {
-        (self.history, self.local) = (self.log.history(), Vec::new());
+        self.history = self.log.history();
+        self.local = Vec::new();
         let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
         self.log.set_highest_remote_offset(
             &self.history,

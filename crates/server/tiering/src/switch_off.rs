@@ -10,7 +10,8 @@ use super::{Tiering, partition_key, text, view};
 impl Tiering {
     /// Returns the first offset within local retention. Blocks.
     pub fn local_retention_start(&self, partition: &Partition, log: &Log) -> Result<i64, String> {
-        let (config, history) = (log.config(), log.history());
+        let config = log.config();
+        let history = log.history();
         let tier = self
             .config
             .current()
@@ -50,7 +51,8 @@ impl Tiering {
         log: &Log,
         offset: i64,
     ) -> Result<Vec<SegmentSpan>, String> {
-        let (key, history) = (partition_key(partition), log.history());
+        let key = partition_key(partition);
+        let history = log.history();
         let end = history.local_log_start_offset;
         if let Some(spans) = self
             .tier

@@ -148,10 +148,8 @@ impl ReferenceLog {
     /// were deletable or compactable went unnoticed, and new records at their offsets must not
     /// inherit that status.
     pub(super) fn resync_after_loss(&mut self, leader: &Records) {
-        let (known_end, end) = (
-            self.end(),
-            leader.last_key_value().map_or(0, |(last, _)| last + 1),
-        );
+        let known_end = self.end();
+        let end = leader.last_key_value().map_or(0, |(last, _)| last + 1);
         self.exact_from = end;
         let mut served = leader.range(self.log_start_offset..);
         let first_other = served

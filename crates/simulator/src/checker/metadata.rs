@@ -86,14 +86,12 @@ impl Metadata {
         from: i64,
         high_watermark: i64,
     ) -> Result<Vec<ImageChange>> {
-        let (stored, node) = (
-            segments::batches(
-                &node.metadata_log,
-                from.min(self.end_offset()),
-                &node.damage,
-            ),
-            node.id,
+        let stored = segments::batches(
+            &node.metadata_log,
+            from.min(self.end_offset()),
+            &node.damage,
         );
+        let node = node.id;
         let mut steps = Vec::new();
         for (&offset, batch) in stored.range(..high_watermark) {
             if offset == self.end_offset() {
@@ -131,7 +129,8 @@ impl Metadata {
                     .passed(batch.last_offset, batch.epoch, batch.timestamp_ms);
             }
             BatchContent::Data(values) => {
-                let (base_offset, records) = (batch.base_offset, &parse(values)?);
+                let base_offset = batch.base_offset;
+                let records = &parse(values)?;
                 let loaded = self.loader.load(&CommittedBatch {
                     base_offset,
                     epoch: batch.epoch,
@@ -241,10 +240,8 @@ impl Metadata {
 /// Checks the log end that a node reports against its files. A leader treats two logs as equal up
 /// to an offset at which they have the same epoch.
 pub(super) fn check_log_end(node: &Node, offset: i64, epoch: i32) -> Result<()> {
-    let (batches, node) = (
-        segments::batches(&node.metadata_log, offset - 1, &node.damage),
-        node.id,
-    );
+    let batches = segments::batches(&node.metadata_log, offset - 1, &node.damage);
+    let node = node.id;
     if let Some((_, batch)) = batches.range(..offset).next_back() {
         let stored = BatchHeader::parse(batch)?.partition_leader_epoch;
         require!(

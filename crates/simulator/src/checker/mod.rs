@@ -284,7 +284,8 @@ impl InvariantChecker {
         key: PartitionKey,
         offsets: &RangeInclusive<i64>,
     ) -> bool {
-        let (ledger, (first, last)) = (&self.ledgers[&key], offsets.clone().into_inner());
+        let ledger = &self.ledgers[&key];
+        let (first, last) = offsets.clone().into_inner();
         let replica = self.replica(node, key, first);
         let is_whole = ledger.find_mismatch(&replica, first, last + 1).is_none()
             && replica.range(last..).next().is_some();
@@ -633,7 +634,8 @@ impl InvariantChecker {
                 if self.may_lose(&after, &topic.name, index, old, new)
                     && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
                 {
-                    (ledger.may_lose, ledger.may_have_lost) = (true, true);
+                    ledger.may_lose = true;
+                    ledger.may_have_lost = true;
                 }
             }
         }
@@ -704,10 +706,8 @@ impl InvariantChecker {
             };
             // The share coordinator prunes its own topic, regardless of retention.
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
-            let (is_tiered, is_compacted) = (
-                config("remote.storage.enable") == Some("true"),
-                config("cleanup.policy") == Some("compact"),
-            );
+            let is_tiered = config("remote.storage.enable") == Some("true");
+            let is_compacted = config("cleanup.policy") == Some("compact");
             for &partition in topic.partitions.keys() {
                 let new = || ReferenceLog {
                     topic: topic.name.clone(),
@@ -727,7 +727,8 @@ impl InvariantChecker {
                 if ledger.was_tiered {
                     ledger.apply_tier_configs(is_tiered, limits, is_calm);
                 }
-                let (end, expires) = (ledger.end(), expires && !ledger.was_tiered);
+                let end = ledger.end();
+                let expires = expires && !ledger.was_tiered;
                 for (below, is_allowed) in [
                     (&mut ledger.deletable_below, expires),
                     (&mut ledger.compactable_below, is_compacted),
@@ -933,10 +934,8 @@ impl InvariantChecker {
         }
         self.check_suspected_violations()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
-            let (topic, node) = (
-                &self.ledgers[&key].topic,
-                nodes.iter().find(|node| node.process == process),
-            );
+            let topic = &self.ledgers[&key].topic;
+            let node = nodes.iter().find(|node| node.process == process);
             // A reassignment before the data loss may have deleted the former replica.
             let replicas = image
                 .topics

@@ -97,7 +97,8 @@ impl RemoteObjects {
         place: usize,
         content: Option<Bytes>,
     ) -> Option<CompleteSegment> {
-        let (before, objects) = (self.whole.remove(&id), self.all.entry(id).or_default());
+        let before = self.whole.remove(&id);
+        let objects = self.all.entry(id).or_default();
         objects[place] = content;
         if let Some(whole) = CompleteSegment::read(objects) {
             self.uploaded_below = self.uploaded_below.max(whole.offsets.end);

@@ -174,7 +174,9 @@ impl ClientReports {
             .iter()
             .filter(|ledger| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic))
         {
-            let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
+            let topic = &ledger.topic;
+            let partition = ledger.partition;
+            let visible = ledger.visible();
             let read = offsets(&self.read, ledger);
             let aborted = read.iter().find(|offset| !visible.contains_key(offset));
             require!(
@@ -217,7 +219,9 @@ impl ClientReports {
 
     /// Checks that the final audit consumer read exactly the partition's expected records.
     pub(super) fn check_audit(&self, ledger: &ReferenceLog) -> Result<()> {
-        let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
+        let topic = &ledger.topic;
+        let partition = ledger.partition;
+        let visible = ledger.visible();
         let audited = offsets(&self.audited, ledger);
         let missing = visible.keys().find(|&&offset| {
             !audited.contains(&offset) && !ledger.may_be_missing(offset, &ledger.records)

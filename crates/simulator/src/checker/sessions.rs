@@ -127,7 +127,8 @@ impl Session {
                     .entry(key)
                     .or_insert_with(|| before.get(&key).copied().unwrap_or_default());
                 if wanted.offset != asked.fetch_offset {
-                    (wanted.offset, wanted.passed_over) = (asked.fetch_offset, 0);
+                    wanted.offset = asked.fetch_offset;
+                    wanted.passed_over = 0;
                 }
             }
         }
@@ -193,16 +194,14 @@ mod tests {
             partitions: vec![data(0), data(1)],
             ..Default::default()
         }];
-        let (request, response) = (
-            FetchRequest {
-                topics,
-                ..Default::default()
-            },
-            FetchResponse {
-                responses,
-                ..Default::default()
-            },
-        );
+        let request = FetchRequest {
+            topics,
+            ..Default::default()
+        };
+        let response = FetchResponse {
+            responses,
+            ..Default::default()
+        };
         let omissions = session.follow(&request, &response, |(_, index)| hung == Some(index));
         omissions
             .into_iter()

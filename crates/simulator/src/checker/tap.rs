@@ -121,7 +121,8 @@ impl TrafficDecoder {
                     .into_iter()
                     .find(is)
                 {
-                    let (version, body) = (header.request_api_version, reader.into_rest());
+                    let version = header.request_api_version;
+                    let body = reader.into_rest();
                     let asked = match key {
                         ApiKey::Produce => PendingRequest::Produce(body),
                         ApiKey::Fetch => PendingRequest::Fetch(Box::new(FetchRequest::from_bytes(

@@ -493,9 +493,11 @@ impl InvariantChecker {
             invariant: "the_bucket_holds_nothing_else",
             detail,
         };
-        let (image, states) = (self.image(), self.remote_segment_states());
+        let image = self.image();
+        let states = self.remote_segment_states();
         for (&key, ledger) in &self.ledgers {
-            let (topic, index) = (&ledger.topic, key.1);
+            let topic = &ledger.topic;
+            let index = key.1;
             let Some(partition) = image
                 .topics
                 .topic_by_id(key.0)

@@ -203,7 +203,8 @@ impl Disk {
     pub(super) fn before_write(&mut self, inode: Inode, now_ns: u64) -> io::Result<()> {
         let at = self.tick();
         let node = &mut self.nodes[inode];
-        (node.written_at, node.modified_ns) = (at, now_ns);
+        node.written_at = at;
+        node.modified_ns = now_ns;
         let Content::File { real, unsynced } = &mut node.content else {
             return Ok(());
         };
@@ -385,7 +386,8 @@ impl Disk {
         let loss = ContentLoss::choose(outage_seed, random);
         self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
         let mut image = DiskImage::default();
-        let (mut open, mut bad_blocks) = (vec![(PathBuf::new(), 0)], Vec::new());
+        let mut open = vec![(PathBuf::new(), 0)];
+        let mut bad_blocks = Vec::new();
         while let Some((path, inode)) = open.pop() {
             bad_blocks.extend(
                 self.bad_blocks_of(inode)
@@ -499,7 +501,8 @@ mod tests {
     }
 
     fn rename(disk: &mut Disk, from: &str, to: &str) {
-        let (from, to) = (disk.root.join(from), disk.root.join(to));
+        let from = disk.root.join(from);
+        let to = disk.root.join(to);
         fs::rename(&from, &to).expect("renamed");
         disk.renamed(&from, &to).expect("noted");
     }

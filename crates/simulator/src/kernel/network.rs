@@ -161,7 +161,8 @@ impl Network {
     pub(super) fn open_pair(&mut self, host: Host) -> [SocketId; 2] {
         let pair = [self.open(host), self.open(host)];
         for (own, other) in [(pair[0], pair[1]), (pair[1], pair[0])] {
-            (self.sockets[own].state, self.sockets[own].peer) = (State::Connected, Some(other));
+            self.sockets[own].state = State::Connected;
+            self.sockets[own].peer = Some(other);
         }
         pair
     }
@@ -192,7 +193,8 @@ impl Network {
     }
 
     pub(super) fn connect(&mut self, id: SocketId, to: SocketAddrV4, now_ns: u64) {
-        (self.sockets[id].state, self.sockets[id].remote) = (State::Connecting, Some(to));
+        self.sockets[id].state = State::Connecting;
+        self.sockets[id].remote = Some(to);
         self.transmit(id, Segment::Connect(to), now_ns);
     }
 
@@ -371,7 +373,8 @@ impl Network {
 
     fn fail(&mut self, id: SocketId, error: i32) {
         if matches!(self.sockets[id].state, State::Connecting | State::Connected) {
-            (self.sockets[id].state, self.sockets[id].error) = (State::Failed, error);
+            self.sockets[id].state = State::Failed;
+            self.sockets[id].error = error;
             self.changed.push(id);
         }
     }
@@ -439,7 +442,8 @@ impl Network {
     }
 
     fn accept(&mut self, client: SocketId, address: SocketAddrV4, now_ns: u64) {
-        let (from, to) = (self.sockets[client].host, address.ip().octets()[3]);
+        let from = self.sockets[client].host;
+        let to = address.ip().octets()[3];
         let Some(&listener) = self
             .listeners
             .get(&address)
@@ -447,10 +451,14 @@ impl Network {
         else {
             return self.fail(client, libc::ECONNREFUSED);
         };
-        let (server, remote) = (self.open(to), self.sockets[client].local);
+        let server = self.open(to);
+        let remote = self.sockets[client].local;
         let socket = &mut self.sockets[server];
-        (socket.state, socket.local, socket.remote) = (State::Connected, address, Some(remote));
-        (socket.peer, socket.is_server) = (Some(client), true);
+        socket.state = State::Connected;
+        socket.local = address;
+        socket.remote = Some(remote);
+        socket.peer = Some(client);
+        socket.is_server = true;
         self.sockets[client].peer = Some(server);
         self.sockets[listener].backlog.push_back(server);
         self.changed.push(listener);

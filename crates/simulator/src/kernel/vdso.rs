@@ -43,7 +43,8 @@ impl Clock {
             .take(2)
             .map(|hex| u64::from_str_radix(hex, 16))
             .collect::<Result<_, _>>()?;
-        let (start, end) = (bounds[0], bounds[1]);
+        let start = bounds[0];
+        let end = bounds[1];
         let before = tracee.read_memory_ranges(&[(start, (end - start) as usize)])?;
         let mut image = before.clone();
         let code = hide_non_clock_symbols(&mut image).context("the vDSO has no clock_gettime")?;
@@ -91,10 +92,8 @@ fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
         .iter()
         .find(|&&section| field(image, section + 4, 4) == DYNAMIC_SYMBOLS)?;
     let names = field(image, sections[field(image, symbols + 0x28, 4)] + 0x18, 8);
-    let (first, size) = (
-        field(image, symbols + 0x18, 8),
-        field(image, symbols + 0x20, 8),
-    );
+    let first = field(image, symbols + 0x18, 8);
+    let size = field(image, symbols + 0x20, 8);
     let mut clock = None;
     for symbol in (first..first + size).step_by(24) {
         let name = names + field(image, symbol, 4);

@@ -70,11 +70,9 @@ async fn write(
 ) -> Result<Result<(), ClientError>> {
     let mut offsets = BTreeMap::new();
     for record in records {
-        let (partition, key, value) = (
-            Some(record.partition),
-            Some(name.as_bytes()),
-            record.value.as_deref(),
-        );
+        let partition = Some(record.partition);
+        let key = Some(name.as_bytes());
+        let value = record.value.as_deref();
         if let Err(error) = producer
             .send(ProducerRecord {
                 topic: OUTPUT_TOPIC,

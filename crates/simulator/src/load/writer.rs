@@ -49,7 +49,8 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
             let value = format!("{}-{number}", task.name);
             // Give half of the records the same key, so that compaction leaves offset gaps.
             let key = if random.one_in(2) { "same" } else { &value };
-            let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
+            let key = Some(key.as_bytes());
+            let bytes = Some(value.as_bytes());
             // Occasionally exceed the fetch size limit, but only in some topics.
             let is_large = topic != INPUT_TOPIC && random.one_in(10);
             let headers: &[RecordHeader] = if is_large {
@@ -65,7 +66,8 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
                 headers,
                 ..Default::default()
             };
-            let (topic, value) = (topic.clone(), value.clone());
+            let topic = topic.clone();
+            let value = value.clone();
             let report = move |result: Result<RecordMetadata, _>| {
                 if let Ok(RecordMetadata { offset, .. }) = result {
                     Report::Acknowledged {

@@ -265,7 +265,8 @@ impl<'a> ClusterHealth<'a> {
             && !self.world.has_lost_bucket()
             && topics.all(|topic| {
                 topic.partitions.iter().all(|(&index, partition)| {
-                    let (name, key) = (format!("{}-{index}", topic.name), (topic.id, index));
+                    let name = format!("{}-{index}", topic.name);
+                    let key = (topic.id, index);
                     !self
                         .targets_of(
                             &name,

@@ -311,10 +311,8 @@ impl Probes {
         duties: Vec<Guarantee>,
         judge: impl FnOnce(R::Response) -> Vec<(Guarantee, ProbeResult)> + 'static,
     ) -> Result<()> {
-        let (bytes, sent_ns) = (
-            encode_request(0, Some("probe"), request, version)?.to_bytes(),
-            world.kernel.now_ns,
-        );
+        let bytes = encode_request(0, Some("probe"), request, version)?.to_bytes();
+        let sent_ns = world.kernel.now_ns;
         let socket = world.kernel.network.call(
             PROBE_HOST,
             SocketAddrV4::new(address_of(host), port),
@@ -337,7 +335,8 @@ impl Probes {
 
     /// Processes the received responses, and returns the operations that succeeded.
     pub(super) fn collect(&mut self, world: &mut World<'_>) -> Result<Vec<Guarantee>> {
-        let (now_ns, network) = (world.kernel.now_ns, &mut world.kernel.network);
+        let now_ns = world.kernel.now_ns;
+        let network = &mut world.kernel.network;
         let mut done = Vec::new();
         for probe in std::mem::take(&mut self.under_way) {
             let (received, has_ended) = network.received(probe.socket);

@@ -56,7 +56,8 @@ impl Request {
         let query = pairs
             .map(|(name, value)| (decoded(name), decoded(value)))
             .collect();
-        let (method, path) = (method.to_owned(), decoded(path));
+        let method = method.to_owned();
+        let path = decoded(path);
         received.advance(head_len);
         Ok(Some(Request {
             method,

@@ -196,7 +196,8 @@ impl Store {
             return Ok(Some(exchange));
         }
         let mut response = self.answer(&request, exchange.store_fault, now_ns)?;
-        let (whole, body_len) = (response.encode(&request), response.body.len() as u64);
+        let whole = response.encode(&request);
+        let body_len = response.body.len() as u64;
         let has_content = response.status < 300 && body_len > 0;
         let (bytes, hangs_up) = match exchange.store_fault {
             Some(StoreFault::Down | StoreFault::LostAnswers) if self.random.one_in(3) => {
@@ -242,8 +243,8 @@ impl Store {
             Some(StoreFault::FalseNotFound)
                 if Operation::from_request(request)? == Operation::List =>
             {
-                let (mut shown, hides_one_in) =
-                    (self.bucket.clone(), pick(&mut self.random, &[1, 5]));
+                let mut shown = self.bucket.clone();
+                let hides_one_in = pick(&mut self.random, &[1, 5]);
                 shown
                     .objects
                     .retain(|_, _| !self.random.one_in(hides_one_in));

@@ -118,7 +118,8 @@ impl Bucket {
         {
             None => Response::new(200, &content[..]),
             Some((first, last)) => {
-                let (first, len) = (first.parse::<usize>()?, content.len());
+                let first = first.parse::<usize>()?;
+                let len = content.len();
                 if first >= len {
                     return Ok(error(416, "InvalidRange"));
                 }
@@ -143,10 +144,8 @@ impl Bucket {
             return Ok(error(412, "PreconditionFailed"));
         }
         self.writes += 1;
-        let (tag, modified) = (
-            format!("\"{}\"", self.writes),
-            Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?,
-        );
+        let tag = format!("\"{}\"", self.writes);
+        let modified = Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?;
         let response = Response::new(200, "").with("ETag", &tag);
         self.objects.insert(
             key.to_owned(),
@@ -171,7 +170,9 @@ impl Bucket {
             Some(slash.map_or(&key[..], |at| &key[..=prefix.len() + at]))
         });
         let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
-        let (mut objects, mut folders, mut next) = (String::new(), String::new(), String::new());
+        let mut objects = String::new();
+        let mut folders = String::new();
+        let mut next = String::new();
         for name in names.iter().take(KEYS_PER_PAGE) {
             if let Some(Object {
                 content, modified, ..

@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use ottla_sql_cases::{CaseStatus, Options, run};
 
 fn main() -> std::io::Result<ExitCode> {
-    let (mut arguments, mut options, mut paths) =
-        (std::env::args().skip(1), Options::default(), Vec::new());
+    let mut arguments = std::env::args().skip(1);
+    let mut options = Options::default();
+    let mut paths = Vec::new();
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--filter" => options.filter = arguments.next(),

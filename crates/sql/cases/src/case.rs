@@ -223,10 +223,8 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
             references,
         });
     }
-    let (partitions, replicas) = (
-        json.number("partitions")?.unwrap_or(1),
-        json.number("replicas")?.unwrap_or(1),
-    );
+    let partitions = json.number("partitions")?.unwrap_or(1);
+    let replicas = json.number("replicas")?.unwrap_or(1);
     Ok(CaseTopic {
         name: json.required("name")?.to_owned(),
         partitions,

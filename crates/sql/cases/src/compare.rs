@@ -96,14 +96,12 @@ fn show_expected(record: &Record) -> String {
 
 fn show_actual(record: &DecodedRecord) -> String {
     let json = |value: &Value| {
-        let (mut out, style) = (
-            Vec::new(),
-            Style {
-                decimals: Decimals::Numeric,
-                replace_null_with_default: false,
-                ..Style::default()
-            },
-        );
+        let mut out = Vec::new();
+        let style = Style {
+            decimals: Decimals::Numeric,
+            replace_null_with_default: false,
+            ..Style::default()
+        };
         let written = write_plain(&mut out, &Data::schemaless(value.clone()), style);
         written.map_or_else(
             |_| value.to_string(),

@@ -76,10 +76,8 @@ impl Driver {
             .map_err(|error| format!("Exception caught in process. {error}"))?;
         let mut written = Vec::new();
         for topic in self.driver.topics() {
-            let (records, seen) = (
-                self.driver.records(topic),
-                self.seen.entry(topic.to_owned()).or_default(),
-            );
+            let records = self.driver.records(topic);
+            let seen = self.seen.entry(topic.to_owned()).or_default();
             for RawRecord {
                 key,
                 value,

@@ -38,7 +38,8 @@ pub fn run(
             last_line(&error.to_string())
         )
     })?;
-    let (mut files, mut jobs) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut jobs = Vec::new();
     for path in paths {
         if path.is_dir() {
             collect_files(path, options, &mut HashSet::new(), &mut files)?
@@ -191,7 +192,8 @@ fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>,
     let mut jobs = Vec::new();
     for test in tests {
         for case in Case::expand_runs(&stem(file), test)? {
-            let (name, program) = (case.name.clone(), options.program.clone());
+            let name = case.name.clone();
+            let program = options.program.clone();
             jobs.push(match case.reason_to_skip() {
                 Some(reason) => Job {
                     name,

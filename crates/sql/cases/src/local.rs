@@ -207,7 +207,8 @@ impl LocalCaseRun<'_> {
     }
 
     fn check(&self) -> Result<(), String> {
-        let (case, world) = (self.case, &self.world);
+        let case = self.case;
+        let world = &self.world;
         if self.queries.is_empty() {
             return Err("test did not generate any queries.".to_owned());
         }

@@ -41,7 +41,8 @@ pub(crate) struct DecodedRecord {
 }
 
 pub(crate) fn layout_of_source(source: &Source) -> QueryTopic {
-    let (key_format, value_format) = (source.key_format.clone(), source.value_format.clone());
+    let key_format = source.key_format.clone();
+    let value_format = source.value_format.clone();
     QueryTopic {
         name: source.topic.clone(),
         schema: source.schema.clone(),

@@ -37,8 +37,9 @@ pub(crate) fn run_all(
     limit: Duration,
     report: &mut dyn FnMut(&Outcome),
 ) -> Summary {
-    let (mut jobs, mut running, mut summary) =
-        (jobs.into_iter(), VecDeque::new(), Summary::default());
+    let mut jobs = jobs.into_iter();
+    let mut running = VecDeque::new();
+    let mut summary = Summary::default();
     loop {
         running.extend(
             jobs.by_ref()

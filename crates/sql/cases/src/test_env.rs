@@ -55,10 +55,8 @@ impl TestEnv {
             ("auto.offset.reset", "earliest"),
             ("ksql.streams.statestore.cache.max.bytes", "0"),
         ];
-        let (properties, registry) = (
-            properties.map(|(key, value)| (key.to_owned(), value.to_owned())),
-            Arc::new(registry),
-        );
+        let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let registry = Arc::new(registry);
         let engine = Engine::new(&properties.into(), Some(registry.clone()))
             .map_err(|error| error.message)?;
         Ok(TestEnv {
@@ -70,8 +68,9 @@ impl TestEnv {
 
     /// Builds a case's environment. Also returns its schemas in registration order.
     pub(crate) fn from_case(case: &Case) -> Result<(TestEnv, Vec<PresetSchema>), String> {
-        let (world, mut references, mut schemas) =
-            (TestEnv::new()?, IndexMap::new(), IndexMap::new());
+        let world = TestEnv::new()?;
+        let mut references = IndexMap::new();
+        let mut schemas = IndexMap::new();
         for topic in &case.topics {
             world
                 .topics
@@ -111,7 +110,8 @@ impl TestEnv {
         }
         // Cases rely on how ksqlDB's runner assigns schema ids: starting at 1, topics in Java
         // `HashMap` order, key before value.
-        let (buckets, mut presets) = (capacity(world.topics.all().len()), Vec::new());
+        let buckets = capacity(world.topics.all().len());
+        let mut presets = Vec::new();
         schemas.sort_by_cached_key(|(topic, part), (_, id)| {
             (
                 id.is_none(),

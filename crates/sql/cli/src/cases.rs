@@ -17,7 +17,8 @@ pub(crate) fn run(
 ) -> anyhow::Result<Exit> {
     options.require_used_with("inputs", &["outputs"])?;
     options.conflict("outputs", &["filter"])?;
-    let (is_ksql, mut written) = (options.has("as-ksql"), Ok(()));
+    let is_ksql = options.has("as-ksql");
+    let mut written = Ok(());
     let has_failed = if let Some(outputs) = options.value("outputs")? {
         let [statements] = paths else {
             return Err(Usage::new("--outputs requires exactly one SQL file").into());

@@ -77,10 +77,8 @@ fn split_around_statement(message: &str) -> (&str, &str, &str) {
 
 fn excerpt(statement: &str, place: Span) -> Option<String> {
     let (before, rest) = statement.split_at_checked(place.start as usize)?;
-    let (before, rest) = (
-        before.rsplit('\n').next()?,
-        rest.lines().next().unwrap_or_default(),
-    );
+    let before = before.rsplit('\n').next()?;
+    let rest = rest.lines().next().unwrap_or_default();
     let (blamed, after) =
         rest.split_at_checked((place.end.saturating_sub(place.start) as usize).min(rest.len()))?;
     let head = |text: &str| {

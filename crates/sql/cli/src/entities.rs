@@ -507,7 +507,8 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
 }
 
 fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
-    let (status, connector) = (&entity["status"], &entity["status"]["connector"]);
+    let status = &entity["status"];
+    let connector = &entity["status"]["connector"];
     let facts = [
         ("Name", &status["name"]),
         ("Class", &entity["connectorClass"]),

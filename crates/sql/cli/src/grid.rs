@@ -117,10 +117,8 @@ impl Grid {
             for ((parts, width), is_numeric) in parts.iter().zip(&self.drawn).zip(&self.is_numeric)
             {
                 let part = parts.get(index).map_or("", String::as_str);
-                let (fill, part) = (
-                    " ".repeat(width.saturating_sub(part.width())),
-                    paint(part, tone, color),
-                );
+                let fill = " ".repeat(width.saturating_sub(part.width()));
+                let part = paint(part, tone, color);
                 line.extend(if *is_numeric {
                     [fill, part]
                 } else {

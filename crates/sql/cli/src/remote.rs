@@ -111,7 +111,8 @@ impl RemoteBackend {
             .then(|| ClientTls::new(&tls.into_iter().collect()))
             .transpose()?
             .map(Arc::new);
-        let (limit, usual) = (session.wait_limit(), Limits::default());
+        let limit = session.wait_limit();
+        let usual = Limits::default();
         let limits = Limits {
             connect_timeout: limit.unwrap_or(usual.connect_timeout),
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
@@ -415,7 +416,8 @@ impl RemoteBackend {
                 .unwrap_or_default();
             return Err(self.response_error(status, &body, statement));
         }
-        let (mut line, mut printed) = (Vec::new(), 0);
+        let mut line = Vec::new();
+        let mut printed = 0;
         loop {
             let frame = match tokio::time::timeout(ROW_LINGER, body.frame()).await {
                 Ok(frame) => frame,

@@ -83,7 +83,8 @@ impl<'a> Screen<'a> {
         } else {
             Overflow::Extend
         };
-        let (is_ksql, keeps_case) = (options.has("as-ksql"), options.has("keep-case"));
+        let is_ksql = options.has("as-ksql");
+        let keeps_case = options.has("keep-case");
         Screen {
             session,
             format,
@@ -259,7 +260,8 @@ impl<'a> Screen<'a> {
     }
 
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        let (width, color) = (self.session.width(), self.color());
+        let width = self.session.width();
+        let color = self.color();
         if let Some(rows) = self.rows.as_mut().filter(|rows| !rows.waiting.is_empty()) {
             let text = rows
                 .grid

@@ -50,7 +50,9 @@ pub(crate) fn read(path: &str) -> anyhow::Result<String> {
 
 /// Returns the steps, each with the number of its first line.
 pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
-    let (mut steps, mut rest, mut line) = (Vec::new(), script, 1);
+    let mut steps = Vec::new();
+    let mut rest = script;
+    let mut line = 1;
     while let Some(first) = tokens(rest).find(|token| !token.is_trivia() && !token.is(";")) {
         let (skipped, from) = rest.split_at(first.place.start as usize);
         line += skipped.matches('\n').count();

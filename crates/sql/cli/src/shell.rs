@@ -189,7 +189,8 @@ impl<'a> Shell<'a> {
         interrupt: &mut Signal,
     ) -> anyhow::Result<StepOutcome> {
         let is_print = begins_with(shown, &["PRINT"]);
-        let (is_query, has_end) = (is_query(shown) || is_print, is_ad_hoc(shown));
+        let is_query = is_query(shown) || is_print;
+        let has_end = is_ad_hoc(shown);
         let limit = self
             .query_timeout
             .filter(|_| is_query)
@@ -303,7 +304,8 @@ impl<'a> Shell<'a> {
         name: &str,
         operand: &str,
     ) -> anyhow::Result<StepOutcome> {
-        let (screen, upper) = (&mut self.screen, operand.to_ascii_uppercase());
+        let screen = &mut self.screen;
+        let upper = operand.to_ascii_uppercase();
         match (name, &upper.split_whitespace().collect::<Vec<_>>()[..]) {
             ("EXIT" | "QUIT", []) => self.has_ended = true,
             ("HELP", _) => {

@@ -59,7 +59,8 @@ pub(crate) fn admit(
         facts,
         start: None,
     };
-    let (warnings, registry) = (change.warnings.clone(), situation.registry.clone());
+    let warnings = change.warnings.clone();
+    let registry = situation.registry.clone();
     Ok((
         Plan {
             command,
@@ -143,10 +144,8 @@ fn columns_from_registry(
     situation: StatementEnv<'_>,
 ) -> SqlResult<Option<InferredColumns>> {
     let with = WithClause::from_create(&create.properties, true)?;
-    let (topic, spec) = (
-        required_topic(create, with)?,
-        declared_format(create, with, part, situation.settings)?,
-    );
+    let topic = required_topic(create, with)?;
+    let spec = declared_format(create, with, part, situation.settings)?;
     let namespace = if part == Part::Key {
         Namespace::Key
     } else {
@@ -216,7 +215,8 @@ fn fetch_sink_schema_by_id(
     )?;
     let lost = join_commas(mismatched_columns(columns.iter(), inferred.columns.iter()));
     if !lost.is_empty() {
-        let (part, registered) = (part.name(), join_commas(&inferred.columns));
+        let part = part.name();
+        let registered = join_commas(&inferred.columns);
         return Err(SqlError::new(format!(
             "The following {part} columns are changed, missing or reordered: [{lost}]. Schema from \
              schema registry is [{registered}]"

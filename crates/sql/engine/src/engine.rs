@@ -73,7 +73,8 @@ impl Engine {
     /// clients cannot starve them.
     pub fn with_budgets(mut self, of_clients: Arc<Budget>, of_stored: Arc<Budget>) -> Engine {
         let settings = Arc::make_mut(&mut self.settings);
-        (settings.functions.budget, settings.stored_budget) = (of_clients, of_stored);
+        settings.functions.budget = of_clients;
+        settings.stored_budget = of_stored;
         self
     }
 
@@ -103,10 +104,8 @@ impl Engine {
         session: &Properties,
         topics: &dyn Topics,
     ) -> SqlResult<(Plan, CatalogChange)> {
-        let (settings, facts) = (
-            self.settings.with_session(session)?,
-            InferredSchemas::default(),
-        );
+        let settings = self.settings.with_session(session)?;
+        let facts = InferredSchemas::default();
         let situation = StatementEnv {
             catalog: &self.catalog,
             settings: &settings,

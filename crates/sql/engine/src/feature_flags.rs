@@ -58,7 +58,8 @@ pub(crate) fn check_statement(
     if let Some((name, kind)) =
         replaced.filter(|(name, _)| exists(&name.name) && !settings.is_on(OR_REPLACE))
     {
-        let (noun, switch) = (lowercase_kind(kind), OR_REPLACE.name);
+        let noun = lowercase_kind(kind);
+        let switch = OR_REPLACE.name;
         return reject_at(
             name.place,
             format!(
@@ -71,13 +72,11 @@ pub(crate) fn check_statement(
     let Some((query, is_new)) = query else {
         return Ok(());
     };
-    let (count, limit) = (
-        catalog.queries.len(),
-        settings
-            .text(QUERY_LIMIT)
-            .and_then(|limit| limit.parse().ok())
-            .unwrap_or(usize::MAX),
-    );
+    let count = catalog.queries.len();
+    let limit = settings
+        .text(QUERY_LIMIT)
+        .and_then(|limit| limit.parse().ok())
+        .unwrap_or(usize::MAX);
     if is_new && count >= limit {
         return Err(SqlError::new(format!(
             "Not executing statement(s) as it would cause the number of active, persistent queries \

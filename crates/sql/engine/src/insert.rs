@@ -40,7 +40,8 @@ impl Inserter {
         settings: &Settings,
         registry: &Registry,
     ) -> SqlResult<Inserter> {
-        let (name, place) = (&target.name, target.place);
+        let name = &target.name;
+        let place = target.place;
         if !settings.is_on(INSERT_VALUES) {
             let advice = format!(
                 "To enable it, restart your ksqlDB server with '{}'=true",
@@ -113,10 +114,8 @@ impl Inserter {
                 .to_bytes(&topic, row)
                 .map_err(|error| SqlError::new(format!("Could not serialize {part}: {error}")))
         };
-        let (key, value) = (
-            bytes(&self.key, key, "key")?,
-            bytes(&self.value, value, "value")?,
-        );
+        let key = bytes(&self.key, key, "key")?;
+        let value = bytes(&self.value, value, "value")?;
         Ok(NewRecord {
             topic,
             key,
@@ -169,19 +168,16 @@ impl Inserter {
             &insert.columns
         };
         if names.len() != insert.values.len() {
-            let (names, values) = (
-                join_commas(names.iter().map(|column| quoted(&column.name))),
-                join_commas(&insert.values),
-            );
+            let names = join_commas(names.iter().map(|column| quoted(&column.name)));
+            let values = join_commas(&insert.values);
             return Err(SqlError::new(format!(
                 "Expected a value for each column. Expected Columns: [{names}]. Got [{values}]"
             )));
         }
-        let (mut key, mut value) = (
-            vec![Value::Null; schema.key().count()],
-            vec![Value::Null; schema.value().count()],
-        );
-        let (mut seen, mut meter) = (std::collections::HashSet::new(), Meter::default());
+        let mut key = vec![Value::Null; schema.key().count()];
+        let mut value = vec![Value::Null; schema.value().count()];
+        let mut seen = std::collections::HashSet::new();
+        let mut meter = Meter::default();
         for (Identifier { name, place }, expression) in names.iter().zip(&insert.values) {
             if !seen.insert(name) {
                 return reject_at(*place, format!("Column {} is named twice.", quoted(name)));

@@ -28,7 +28,8 @@ impl Metastore {
 
     /// Whether `name` depends on `origin`, directly or transitively.
     pub(crate) fn is_derived_from(&self, name: &Name, origin: &Name) -> bool {
-        let (mut open, mut seen) = (vec![name], BTreeSet::new());
+        let mut open = vec![name];
+        let mut seen = BTreeSet::new();
         while let Some(next) = open.pop() {
             open.extend(
                 self.origins

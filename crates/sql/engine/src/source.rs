@@ -107,7 +107,8 @@ impl Source {
     }
 
     pub(crate) fn layout(&self) -> QueryTopic {
-        let (key_format, value_format) = (self.key_format.clone(), self.value_format.clone());
+        let key_format = self.key_format.clone();
+        let value_format = self.value_format.clone();
         QueryTopic {
             name: self.topic.clone(),
             schema: self.schema.clone(),

@@ -229,7 +229,8 @@ impl Step {
 
     /// An upper bound on stateful sub-topologies. Only a repartition starts a new sub-topology.
     pub(crate) fn max_stateful_tasks(&self) -> usize {
-        let (mut stores, mut parts) = (0, 1);
+        let mut stores = 0;
+        let mut parts = 1;
         for step in self.walk() {
             stores += usize::from(matches!(
                 step.op,

@@ -68,7 +68,8 @@ impl<'a> RequestedTopic<'a> {
         window: Option<&Window>,
     ) -> SqlResult<RequestedTopic<'a>> {
         check_cleanup_policy(with, source)?;
-        let (place, retention_ms) = (with.place("KAFKA_TOPIC"), stated_retention(with, source)?);
+        let place = with.place("KAFKA_TOPIC");
+        let retention_ms = stated_retention(with, source)?;
         topic_name::validate(&source.topic).map_err(|problem| {
             SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place)
         })?;
@@ -89,10 +90,8 @@ impl<'a> RequestedTopic<'a> {
     }
 
     fn check_against(&self, actual: TopicInfo) -> SqlResult<()> {
-        let (partitions, replicas) = (
-            self.partitions.unwrap_or(actual.partitions),
-            self.replicas.unwrap_or(actual.replicas),
-        );
+        let partitions = self.partitions.unwrap_or(actual.partitions);
+        let replicas = self.replicas.unwrap_or(actual.replicas);
         let retention = self.retention_ms.zip(actual.retention_ms);
         if partitions == actual.partitions
             && replicas <= actual.replicas

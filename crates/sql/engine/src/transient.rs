@@ -87,7 +87,8 @@ impl TransientQuery {
             &Context::new(settings, purpose, around.registry),
             None,
         )?;
-        let (step, sources) = (&planned.step, planned.step.sources());
+        let step = &planned.step;
+        let sources = planned.step.sources();
         sources
             .iter()
             .try_for_each(|source| require_topic(around.topics, &source.topic).map(drop))
@@ -138,7 +139,8 @@ impl TransientQuery {
             is_changelog: self.is_scalable && self.kind == SourceKind::Table,
             room: None,
         };
-        let (repeats_key, is_table) = (self.repeats_key.clone(), self.kind == SourceKind::Table);
+        let repeats_key = self.repeats_key.clone();
+        let is_table = self.kind == SourceKind::Table;
         builder.transient(&self.step, move |key, row| {
             let Key {
                 columns: key,
@@ -221,10 +223,8 @@ pub struct FinalRows {
 
 impl FinalRows {
     pub fn add(&mut self, row: OutputRow) {
-        let (key_bytes, columns) = (
-            size_of::<OutputRow>() + bytes_of_row(&row.key),
-            (!row.tombstone).then_some(row.columns),
-        );
+        let key_bytes = size_of::<OutputRow>() + bytes_of_row(&row.key);
+        let columns = (!row.tombstone).then_some(row.columns);
         self.bytes += columns.as_deref().map_or(0, bytes_of_row);
         match self.rows.insert(
             Key {

@@ -126,7 +126,8 @@ impl RowCodec for Delimited {
         if rest.is_empty() && !self.is_internal {
             return Err(RecordError::bad_record("No fields in record"));
         }
-        let (mut row, mut count) = (Vec::with_capacity(self.columns.len()), 0);
+        let mut row = Vec::with_capacity(self.columns.len());
+        let mut count = 0;
         loop {
             let is_text = self.is_internal && rest.starts_with('"');
             let field = self.field(&mut rest).map_err(RecordError::bad_record)?;

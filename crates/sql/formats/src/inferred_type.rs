@@ -257,12 +257,14 @@ pub(crate) fn declared_value(json: &Json<'_>, sql_type: &SqlType) -> Option<Valu
 
 /// Formats a count since 1970 that was written before its field got a logical type.
 pub(crate) fn epoch_text(count: &str, digits: u8, is_local: bool) -> Option<String> {
-    let (count, per_second) = (count.parse::<i64>().ok()?, 10_i64.pow(digits.into()));
+    let count = count.parse::<i64>().ok()?;
+    let per_second = 10_i64.pow(digits.into());
     let second = EPOCH
         .checked_add(SignedDuration::from_secs(count.div_euclid(per_second)))
         .ok()
         .filter(|time| time.year() >= 0)?;
-    let (fraction, width) = (count.rem_euclid(per_second), usize::from(digits));
+    let fraction = count.rem_euclid(per_second);
+    let width = usize::from(digits);
     Some(format!(
         "{second}.{fraction:0width$}{}",
         if is_local { "" } else { "Z" }

@@ -67,7 +67,8 @@ pub fn infer(
     spec: &FormatSpec,
 ) -> SqlResult<InferredColumns> {
     spec.validate_properties()?;
-    let (id, subject) = (spec.schema_id(), topic.map(|topic| subject(topic, part)));
+    let id = spec.schema_id();
+    let subject = topic.map(|topic| subject(topic, part));
     let source = [
         topic.map(|topic| format!("topic: {topic}")),
         id.map(|id| format!("schema id: {id}")),
@@ -141,11 +142,10 @@ pub fn infer(
 }
 
 fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
-    let (kind, id_line) = (
-        part.name(),
-        id.map(|id| format!("Schema Id: {id}\n"))
-            .unwrap_or_default(),
-    );
+    let kind = part.name();
+    let id_line = id
+        .map(|id| format!("Schema Id: {id}\n"))
+        .unwrap_or_default();
     let opening = match topic {
         Some(topic) => format!(
             "Schema for message {kind}s on topic '{topic}' does not exist in the Schema \

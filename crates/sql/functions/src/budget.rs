@@ -88,10 +88,8 @@ pub struct MemoryReservation {
 
 impl MemoryReservation {
     fn raise_to(&mut self, bytes: usize) -> Result<(), OverBudget> {
-        let (more, limit) = (
-            bytes.saturating_sub(self.bytes),
-            self.budget.large_rows_bytes,
-        );
+        let more = bytes.saturating_sub(self.bytes);
+        let limit = self.budget.large_rows_bytes;
         let add = |taken: usize| taken.checked_add(more).filter(|sum| *sum <= limit);
         self.budget
             .taken

@@ -128,7 +128,8 @@ impl<'a> Context<'a> {
 
     pub(crate) fn call(&mut self, body: &Code, arguments: &[&Value]) -> Outcome {
         self.charge_work(LAMBDA_CALL_COST_BYTES)?;
-        let (outer, before) = (self.variables.len(), self.held());
+        let outer = self.variables.len();
+        let before = self.held();
         self.variables
             .extend(arguments.iter().map(|argument| (*argument).clone()));
         let outcome = body(self);

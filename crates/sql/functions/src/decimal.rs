@@ -24,7 +24,8 @@ pub(crate) fn digit_counts(sql_type: &SqlType) -> (i64, i64) {
 
 /// Returns the smallest DECIMAL that holds the values of two exact types.
 pub(crate) fn widen(left: &SqlType, right: &SqlType) -> SqlResult<SqlType> {
-    let (left, right) = (digit_counts(left), digit_counts(right));
+    let left = digit_counts(left);
+    let right = digit_counts(right);
     let scale = left.1.max(right.1);
     SqlType::decimal(left.0.max(right.0) + scale, scale)
 }
@@ -39,8 +40,8 @@ pub(crate) fn result_type(
     left: &SqlType,
     right: &SqlType,
 ) -> SqlResult<SqlType> {
-    let ((left_whole, left_scale), (right_whole, right_scale)) =
-        (digit_counts(left), digit_counts(right));
+    let (left_whole, left_scale) = digit_counts(left);
+    let (right_whole, right_scale) = digit_counts(right);
     let (whole, scale) = match operator {
         ArithmeticOperator::Add | ArithmeticOperator::Subtract => {
             (left_whole.max(right_whole) + 1, left_scale.max(right_scale))
@@ -136,7 +137,8 @@ pub fn rescale_to_type(value: &Value, sql_type: &SqlType) -> Value {
 
 /// Rescales to the scale of `to`. Returns `None` if the number is left unchanged.
 fn rescale_if_needed(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
-    let ((whole, scale), own) = (digit_counts(to), number.fractional_digit_count());
+    let (whole, scale) = digit_counts(to);
+    let own = number.fractional_digit_count();
     // Bound the cost for huge exponents. Allow one extra digit, which rounding up can add.
     if own != scale && integer_digit_count(number) <= whole + 1 {
         set_scale(number, scale)

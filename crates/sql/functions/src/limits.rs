@@ -97,7 +97,8 @@ pub(crate) fn replace_state(
 }
 
 pub(crate) fn check_type(sql_type: &SqlType) -> SqlResult<()> {
-    let (mut pending, mut parts) = (vec![sql_type], 0);
+    let mut pending = vec![sql_type];
+    let mut parts = 0;
     while let Some(next) = pending.pop() {
         parts += 1;
         if parts > MAX_TYPE_PARTS {

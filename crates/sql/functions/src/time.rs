@@ -67,7 +67,8 @@ fn parse_fixed_width<const N: usize>(
     separator: char,
     widths: [usize; N],
 ) -> Option<[i64; N]> {
-    let (mut parts, mut numbers) = (text.split(separator), [0; N]);
+    let mut parts = text.split(separator);
+    let mut numbers = [0; N];
     for (number, width) in numbers.iter_mut().zip(widths) {
         *number = parts
             .next()

@@ -173,7 +173,8 @@ pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = 
                 _ => column = column.saturating_add(1),
             }
         }
-        (text, start) = (rest, place.end);
+        text = rest;
+        start = place.end;
         Some(Token {
             kind,
             text: token,
@@ -248,7 +249,8 @@ fn scan(text: &str) -> (TokenKind, usize) {
 }
 
 fn scan_quoted(bytes: &[u8], kind: TokenKind) -> (TokenKind, usize) {
-    let (quote, mut end) = (bytes[0], 1);
+    let quote = bytes[0];
+    let mut end = 1;
     loop {
         end = scan_while(bytes, end, |byte| byte != quote);
         if end == bytes.len() {
@@ -263,9 +265,11 @@ fn scan_quoted(bytes: &[u8], kind: TokenKind) -> (TokenKind, usize) {
 
 fn scan_number(bytes: &[u8]) -> (TokenKind, usize) {
     let digits = |from| scan_while(bytes, from, |byte| byte.is_ascii_digit());
-    let (mut kind, mut end) = (TokenKind::Integer, digits(0));
+    let mut kind = TokenKind::Integer;
+    let mut end = digits(0);
     if bytes.get(end) == Some(&b'.') {
-        (kind, end) = (TokenKind::Decimal, digits(end + 1));
+        kind = TokenKind::Decimal;
+        end = digits(end + 1);
     }
     match bytes[end..] {
         [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => {

@@ -45,7 +45,9 @@ impl StatementText<'_> {
 
 /// Splits a script into its non-empty statements.
 pub fn split(script: &str) -> Vec<StatementText<'_>> {
-    let (mut pieces, mut directives, mut open) = (Vec::new(), Vec::new(), None::<Span>);
+    let mut pieces = Vec::new();
+    let mut directives = Vec::new();
+    let mut open = None::<Span>;
     let text_of = |place: Span| {
         script
             .get(place.start as usize..place.end as usize)

@@ -100,7 +100,8 @@ impl Reader<'_> {
             return Some(midnight);
         }
         self.one_of(b"Tt ")?;
-        let (clock, offset) = (self.clock()?, self.offset()?);
+        let clock = self.clock()?;
+        let offset = self.offset()?;
         self.rest.is_empty().then_some(midnight + clock - offset)
     }
 

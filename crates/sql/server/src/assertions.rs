@@ -115,7 +115,8 @@ pub(crate) async fn assert_schema(
         .chain(id.map(|id| format!(" id {id}")))
         .collect::<String>();
     let objection = || {
-        let (registry, subject) = (registry.clone(), subject.clone());
+        let registry = registry.clone();
+        let subject = subject.clone();
         let objection = format!(
             "Schema with{named} {}",
             if exists { "does not exist" } else { "exists" }

@@ -68,10 +68,8 @@ impl Budgets {
         let usual_bytes = row_bytes
             .max(usual_row_bytes)
             .saturating_mul(MAX_SIZE_ROWS_PER_BUDGET);
-        let (large_rows_bytes, row_time) = (
-            keys.number(LARGE_ROWS_BYTES)?.unwrap_or(usual_bytes),
-            keys.millis(ROW_TIMEOUT, 30_000)?,
-        );
+        let large_rows_bytes = keys.number(LARGE_ROWS_BYTES)?.unwrap_or(usual_bytes);
+        let row_time = keys.millis(ROW_TIMEOUT, 30_000)?;
         let [client_rows, persistent_rows] =
             [(); 2].map(|()| Arc::new(Budget::new(row_bytes, large_rows_bytes, row_time)));
         let open_files = keys
@@ -112,11 +110,9 @@ impl Budgets {
                 .ok()
         });
         files.0.push(taken.ok_or_else(|| {
-            let (needed, free, all) = (
-                demand.files(),
-                self.free_files.available_permits(),
-                self.open_files,
-            );
+            let needed = demand.files();
+            let free = self.free_files.available_permits();
+            let all = self.open_files;
             let cause = format!(
                 "The query needs up to {needed} open files, and only {free} of {all} are free"
             );

@@ -96,10 +96,8 @@ impl CommandTopic {
                 topic.partitions
             );
         }
-        let (producer, ledger) = (
-            kafka.producer(config.command_timeout)?,
-            Mutex::new(Ledger::new(engine)),
-        );
+        let producer = kafka.producer(config.command_timeout)?;
+        let ledger = Mutex::new(Ledger::new(engine));
         let commands = CommandTopic {
             topic,
             producer,
@@ -156,7 +154,8 @@ impl CommandTopic {
         position: &mut ReadPosition,
         wait: Duration,
     ) -> std::result::Result<(), ReadError> {
-        let (mut taken, strays) = (Ok(()), self.ledger().strays);
+        let mut taken = Ok(());
+        let strays = self.ledger().strays;
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
                 let take = |record: &Record| {
@@ -179,7 +178,8 @@ impl CommandTopic {
 
     /// Tails the topic until it is unusable. Calls `changed` before waking waiting writers.
     pub(crate) async fn follow(&self, mut position: ReadPosition, changed: impl Fn(&Ledger)) {
-        let (name, mut failures) = (self.name(), 0_u32);
+        let name = self.name();
+        let mut failures = 0_u32;
         loop {
             let counted = self.ledger().counted;
             let read = self
@@ -321,10 +321,8 @@ impl CommandTopic {
             token: token.clone(),
             action,
         });
-        let (key, value) = (
-            serde_json::Value::from(key).to_string(),
-            value.map_err(|error| ApiError::new(SERVER_ERROR, error))?,
-        );
+        let key = serde_json::Value::from(key).to_string();
+        let value = value.map_err(|error| ApiError::new(SERVER_ERROR, error))?;
         let record = ProducerRecord {
             topic: self.name(),
             partition: Some(0),

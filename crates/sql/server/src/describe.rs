@@ -39,7 +39,8 @@ fn refuse<T>(name: &Identifier, message: String) -> Result<T> {
 }
 
 pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Result<Value> {
-    let (engine, caller) = (&node.view().engine, &session.caller);
+    let engine = &node.view().engine;
+    let caller = &session.caller;
     let queries = || {
         engine
             .queries()
@@ -182,10 +183,8 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
 
 /// Counts consumers by topic and consumer group.
 async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>>> {
-    let (admin, mut readers) = (
-        &node.kafka.admin,
-        BTreeMap::<String, BTreeMap<String, usize>>::new(),
-    );
+    let admin = &node.kafka.admin;
+    let mut readers = BTreeMap::<String, BTreeMap<String, usize>>::new();
     let groups = admin
         .list_groups(&ListGroupsFilter::default())
         .await
@@ -278,7 +277,8 @@ pub(crate) async fn describe_source(
     name: &Identifier,
     extended: bool,
 ) -> Result<Value> {
-    let (engine, mut warnings) = (&node.view().engine, Vec::new());
+    let engine = &node.view().engine;
+    let mut warnings = Vec::new();
     let description = source(
         node,
         caller,
@@ -299,7 +299,9 @@ pub(crate) async fn all_sources(
     kind: SourceKind,
     extended: bool,
 ) -> Value {
-    let (engine, mut warnings, mut all) = (&node.view().engine, Vec::new(), Vec::new());
+    let engine = &node.view().engine;
+    let mut warnings = Vec::new();
+    let mut all = Vec::new();
     for each in engine
         .sources()
         .filter(|source| source.kind == kind && can_see_topic(caller, &source.topic))
@@ -311,11 +313,9 @@ pub(crate) async fn all_sources(
 }
 
 pub(crate) async fn connector(node: &Node, caller: &Caller, name: &str) -> Result<Value> {
-    let (mut entity, engine, mut sources) = (
-        node.connectors.of(caller).describe(name).await?,
-        &node.view().engine,
-        Vec::new(),
-    );
+    let mut entity = node.connectors.of(caller).describe(name).await?;
+    let engine = &node.view().engine;
+    let mut sources = Vec::new();
     let topics = entity["topics"].as_array().cloned().unwrap_or_default();
     for each in engine
         .sources()
@@ -355,8 +355,10 @@ async fn source(
                 .is_some_and(|sink| sink.name == source.name)
         })
         .collect();
-    let (mut partitions, mut offsets, mut statistics, mut errors) =
-        (Vec::new(), Vec::new(), String::new(), String::new());
+    let mut partitions = Vec::new();
+    let mut offsets = Vec::new();
+    let mut statistics = String::new();
+    let mut errors = String::new();
     if extended {
         match node.kafka.describe(&source.topic).await {
             Ok(Some(topic)) => partitions = topic.partitions,
@@ -455,7 +457,8 @@ fn format_dropped_records(seen: &QueryStatus) -> String {
 }
 
 async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
-    let (kafka, mut summaries) = (&node.kafka, Vec::new());
+    let kafka = &node.kafka;
+    let mut summaries = Vec::new();
     let committed = kafka
         .admin
         .list_group_offsets(&query.application_id, None, false)
@@ -509,8 +512,8 @@ fn push_query(node: &Node, transient: &Transient) -> Option<Value> {
         &Properties::new(),
         "PUSH",
     );
-    (description["state"], description["ksqlHostQueryStatus"]) =
-        ("RUNNING".into(), json!({ &node.address: "RUNNING" }));
+    description["state"] = "RUNNING".into();
+    description["ksqlHostQueryStatus"] = json!({ &node.address: "RUNNING" });
     Some(description)
 }
 

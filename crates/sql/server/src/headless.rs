@@ -28,7 +28,8 @@ pub(crate) fn load(
 ) -> anyhow::Result<Engine> {
     let script = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
     let pieces = split_statements(&script).map_err(|refusal| anyhow!("{file}: {refusal}"))?;
-    let (topics, mut rehearsed) = (kafka.topics(), engine.clone());
+    let topics = kafka.topics();
+    let mut rehearsed = engine.clone();
     let sandbox = DryRunTopics::new(&topics);
     let in_file = |(line, refusal)| anyhow!("{file}, the statement at line {line}: {refusal}");
     run(
@@ -51,7 +52,8 @@ pub(crate) fn load(
     for query in rehearsed.queries().filter(|query| {
         query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)
     }) {
-        let (id, group) = (&query.id, &query.application_id);
+        let id = &query.id;
+        let group = &query.application_id;
         let inputs = kafka
             .group_source_topics(group)
             .with_context(|| format!("cannot describe the group {group}"))?;

@@ -164,10 +164,8 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
                 .then_some(address)
         });
     }
-    let (alive, now): (Vec<_>, _) = (
-        probes.join_all().await.into_iter().flatten().collect(),
-        node.kafka.clock.now_ms(),
-    );
+    let alive: Vec<_> = probes.join_all().await.into_iter().flatten().collect();
+    let now = node.kafka.clock.now_ms();
     let stores = |held: &BTreeSet<(bool, String, i32)>| {
         held.iter()
             .filter(|it| it.0)
@@ -212,7 +210,8 @@ async fn lags(node: &Node) -> BTreeMap<String, i64> {
 
 pub(crate) async fn metrics(node: &Node, format: Format) -> String {
     let lags = lags(node).await;
-    let (mut text, counts) = (Exposition::new(format), &node.counts);
+    let mut text = Exposition::new(format);
+    let counts = &node.counts;
     let mut count = |name, help, value: &AtomicU64| {
         text.count(name, help, value.load(Ordering::Relaxed) as f64)
     };

@@ -33,12 +33,10 @@ pub(crate) async fn insert_values(
     insert: InsertValues,
     session: &Session,
 ) -> Result<()> {
-    let (view, properties, now, target) = (
-        node.view(),
-        session.properties.clone(),
-        node.kafka.clock.now_ms(),
-        insert.target.name.clone(),
-    );
+    let view = node.view();
+    let properties = session.properties.clone();
+    let now = node.kafka.clock.now_ms();
+    let target = insert.target.name.clone();
     let failed = |refusal: ApiError| {
         ApiError::new(
             refusal.code,
@@ -76,7 +74,9 @@ async fn check_topic(node: &Node, topic: &str) -> Result<()> {
 
 /// Produces the records. Returns the count written before the first error, and that error.
 async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
-    let (mut deliveries, mut written, mut outcome) = (Vec::new(), 0, Ok(()));
+    let mut deliveries = Vec::new();
+    let mut written = 0;
+    let mut outcome = Ok(());
     for NewRecord {
         topic,
         key,
@@ -274,7 +274,8 @@ async fn inserter_for(
     if let Some(source) = engine.source(target) {
         permissions::authorize_topic(&session.caller, AclOperation::Write, &source.topic)?;
     }
-    let (target, properties) = (Identifier::new(target), session.properties.clone());
+    let target = Identifier::new(target);
+    let properties = session.properties.clone();
     blocking(move || Ok(Arc::new(engine.inserter(&target, &properties)?))).await
 }
 
@@ -286,14 +287,16 @@ async fn insert_streamed_rows(
     lines: &mut Lines,
     acks: &mut Acks,
 ) -> Result<()> {
-    let (mut stopping, topics) = (node.stopping.subscribe(), [inserter.source().topic.clone()]);
+    let mut stopping = node.stopping.subscribe();
+    let topics = [inserter.source().topic.clone()];
     let mut lost = pin!(
         session
             .caller
             .wait_until_revoked(AclOperation::Write, &topics)
     );
     loop {
-        let (view, known) = (node.view(), Arc::clone(inserter.source()));
+        let view = node.view();
+        let known = Arc::clone(inserter.source());
         let Some(source) = view
             .engine
             .source(&known.name)
@@ -308,7 +311,8 @@ async fn insert_streamed_rows(
         if !Arc::ptr_eq(source, &known) {
             inserter = inserter_for(node, &view, &known.name, session).await?;
         }
-        let (inserter, now) = (Arc::clone(&inserter), node.kafka.clock.now_ms());
+        let inserter = Arc::clone(&inserter);
+        let now = node.kafka.clock.now_ms();
         let (records, readable) = blocking(move || {
             let mut records = Vec::new();
             let mut lines = rows

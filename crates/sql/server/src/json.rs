@@ -304,7 +304,8 @@ mod tests {
         let schema = "a BOOLEAN, b BIGINT, c ARRAY<DOUBLE>, d DECIMAL(30, 2), e BYTES, f DATE, g \
                       TIME, h TIMESTAMP, i MAP<INT, STRUCT<`x` STRING>>";
         let text = r#"[true,9007199254740993,[1.0E10,"NaN",null],1234567890123456789012345678.10,"AAE=","2026-03-07","14:30","2026-03-07T14:30:00.001",{"2":{"x":"\n"},"1":null}]"#;
-        let (columns, mut out) = (parse_schema(schema, &NoTypes).unwrap().columns, Vec::new());
+        let columns = parse_schema(schema, &NoTypes).unwrap().columns;
+        let mut out = Vec::new();
         let given = serde_json::from_str::<Vec<&RawValue>>(text)
             .unwrap()
             .into_iter()

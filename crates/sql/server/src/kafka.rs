@@ -245,7 +245,8 @@ impl Kafka {
         let Some(described) = self.describe(topic).await? else {
             return Ok(None);
         };
-        let (resources, keys) = ([ConfigResource::topic(topic)], ["retention.ms".to_owned()]);
+        let resources = [ConfigResource::topic(topic)];
+        let keys = ["retention.ms".to_owned()];
         // Tolerate errors: the user may have Read but not DescribeConfigs on the topic.
         let configs = self
             .admin

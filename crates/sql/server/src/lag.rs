@@ -52,7 +52,8 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
     );
     let mut lag = 0;
     for partition in &partitions {
-        let (start, end) = (*starts.get(partition)?, *ends.get(partition)?);
+        let start = *starts.get(partition)?;
+        let end = *ends.get(partition)?;
         let next = match committed.get(partition) {
             Some(Ok(Some(committed))) => committed.offset.max(start),
             _ if query.from_beginning(&partition.topic) => start,

@@ -15,7 +15,8 @@ pub fn overlay(
     all: &mut Properties,
     above: impl IntoIterator<Item = (String, String)>,
 ) -> anyhow::Result<()> {
-    let (above, mut below) = (above.into_iter().collect::<Properties>(), all.clone());
+    let above = above.into_iter().collect::<Properties>();
+    let mut below = all.clone();
     let is_replaced = |key: &str| {
         key.strip_prefix(STREAMS_PREFIX)
             .is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."))

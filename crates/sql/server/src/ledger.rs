@@ -230,10 +230,8 @@ mod tests {
     #[test]
     fn only_the_first_of_two_concurrent_entries_is_accepted() {
         let mut ledger = ledger();
-        let (first, second) = (
-            entry(&ledger, "a", "CREATE TYPE A AS INT;"),
-            entry(&ledger, "b", "CREATE TYPE B AS INT;"),
-        );
+        let first = entry(&ledger, "a", "CREATE TYPE A AS INT;");
+        let second = entry(&ledger, "b", "CREATE TYPE B AS INT;");
         for (offset, value) in [&first, &second].into_iter().enumerate() {
             ledger.take(offset as i64, value).unwrap();
         }

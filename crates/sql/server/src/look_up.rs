@@ -94,7 +94,9 @@ impl LookUp {
 
     /// Returns the first batch of events. Only plain queries may run it on a request thread.
     pub(crate) fn first_rows(&mut self, is_wanted: impl Fn() -> bool) -> Result<Vec<Event>> {
-        let (began, mut events, mut bytes) = (Instant::now(), Vec::new(), 0);
+        let began = Instant::now();
+        let mut events = Vec::new();
+        let mut bytes = 0;
         let mut now = began;
         while events.len() < FIRST_BATCH_ROWS
             && is_wanted()

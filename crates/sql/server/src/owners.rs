@@ -50,7 +50,8 @@ pub(crate) async fn denial(
         return Ok(None);
     };
 
-    let (id, user) = (&query.id, &owner.user);
+    let id = &query.id;
+    let user = &owner.user;
     if owner.is_stored_user && !users.is_stored(user).await? {
         return Ok(Some(format!(
             "The query {id} is paused, because its owner User:{user} was removed; add the user \
@@ -59,7 +60,8 @@ pub(crate) async fn denial(
     }
 
     let acls = users.acls().await?;
-    let (principal, host) = (Principal::user(user), host_text(owner.address));
+    let principal = Principal::user(user);
+    let host = host_text(owner.address);
     let reads = query.sources.iter().map(|it| (Read, &it.topic));
     for (operation, topic) in reads.chain(query.sink.iter().map(|it| (Write, &it.topic))) {
         if !acls

@@ -306,10 +306,8 @@ impl QuerySupervisor {
                 is_paused: *is_paused,
             };
             let Some(run) = runs.get_mut(&query.id) else {
-                let ((desired, desired_rx), (seeing, seen)) = (
-                    watch::channel(desired),
-                    watch::channel(QueryStatus::default()),
-                );
+                let (desired, desired_rx) = watch::channel(desired);
+                let (seeing, seen) = watch::channel(QueryStatus::default());
                 tasks.spawn(supervise(
                     Arc::clone(&self.query_env),
                     query.application_id.clone(),
@@ -443,7 +441,8 @@ async fn supervise(
 ) {
     let mut files = FilePermits::default();
     let config = &query_env.config;
-    let (pauses, mut failures) = (Backoff::new(config.first_retry, config.longest_retry), 0);
+    let pauses = Backoff::new(config.first_retry, config.longest_retry);
+    let mut failures = 0;
     let mut retries = RestartPolicy::default();
     loop {
         let desired = desired_rx.borrow_and_update().clone();
@@ -518,7 +517,8 @@ async fn supervise(
                 .push_back((query_env.kafka.clock.now_ms(), failure));
             seen.errors
                 .drain(..seen.errors.len().saturating_sub(config.kept_errors));
-            (seen.failures, seen.started) = (seen.failures + 1, Some(Arc::clone(&query)));
+            seen.failures = seen.failures + 1;
+            seen.started = Some(Arc::clone(&query));
         });
         tokio::select! {
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => failures += 1,
@@ -535,7 +535,8 @@ fn quarantine(
     reason: &Quarantine,
     seen: &watch::Sender<QueryStatus>,
 ) {
-    let (id, folder) = (&query.id, reason.folder.display());
+    let id = &query.id;
+    let folder = reason.folder.display();
     let advice = match query_env.address {
         Some(_) => format!("send RESUME {id};"),
         None => format!("delete {folder} and start the server again"),
@@ -544,7 +545,8 @@ fn quarantine(
     error!("{message}");
     seen.send_modify(|seen| {
         seen.errors = [(query_env.kafka.clock.now_ms(), StreamsError::State(message))].into();
-        (seen.has_failed, seen.started) = (true, Some(Arc::clone(query)));
+        seen.has_failed = true;
+        seen.started = Some(Arc::clone(query));
     });
 }
 

@@ -99,12 +99,10 @@ pub(crate) async fn start(
             stateful_tasks: 0,
         },
     )?;
-    let (consumer, partitions) = (
-        Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?)
-            .await
-            .map_err(to_api_error)?,
-        partitions_of(&topic),
-    );
+    let consumer = Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?)
+        .await
+        .map_err(to_api_error)?;
+    let partitions = partitions_of(&topic);
     consumer.assign(partitions.clone());
     if from_beginning {
         consumer.seek_to_beginning(&partitions)
@@ -126,11 +124,9 @@ pub(crate) async fn start(
         bare_values: true,
         ..Default::default()
     };
-    let (registry, caller, kafka) = (
-        node.registries.of(caller)?,
-        caller.clone(),
-        node.kafka.clone(),
-    );
+    let registry = node.registries.of(caller)?;
+    let caller = caller.clone();
+    let kafka = node.kafka.clone();
     let mut sides =
         [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
             window,
@@ -188,11 +184,9 @@ async fn run(
     [key, value]: &mut [PartFormatter; 2],
     outbox: &Outbox,
 ) -> Result<()> {
-    let (mut left, mut seen, mut announced) = (
-        print.limit.map_or(u64::MAX, u64::from),
-        0_u64,
-        [String::new(), String::new()],
-    );
+    let mut left = print.limit.map_or(u64::MAX, u64::from);
+    let mut seen = 0_u64;
+    let mut announced = [String::new(), String::new()];
     while left > 0 {
         for record in consumer
             .poll(Duration::from_secs(60))

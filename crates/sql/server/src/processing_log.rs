@@ -75,11 +75,9 @@ pub(crate) async fn start(
         .transpose()?;
     let (sender, incidents) = mpsc::channel(QUEUE_SIZE);
     tokio::spawn(write(incidents, topic, Arc::clone(counts)));
-    let (counts, clock, includes_rows) = (
-        Arc::clone(counts),
-        Arc::clone(&kafka.clock),
-        config.includes_rows,
-    );
+    let counts = Arc::clone(counts);
+    let clock = Arc::clone(&kafka.clock);
+    let includes_rows = config.includes_rows;
     Ok(Arc::new(move |mut incident: Incident| {
         counts.incidents.fetch_add(1, Ordering::Relaxed);
         incident.record = incident.record.filter(|_| includes_rows);
@@ -102,7 +100,8 @@ async fn write(
     topic: Option<(String, Producer)>,
     counts: Arc<Counts>,
 ) {
-    let (mut second, mut lines) = (0, 0);
+    let mut second = 0;
+    let mut lines = 0;
     while let Some((time, incident)) = incidents.recv().await {
         (second, lines) = (
             time / 1000,
@@ -125,7 +124,8 @@ async fn write(
         let Some((topic, producer)) = &topic else {
             continue;
         };
-        let (value, of_delivery) = (entry(time, incident).to_string(), Arc::clone(&counts));
+        let value = entry(time, incident).to_string();
+        let of_delivery = Arc::clone(&counts);
         let record = ProducerRecord {
             topic,
             timestamp: Some(time),

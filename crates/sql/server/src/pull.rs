@@ -250,11 +250,9 @@ async fn forward_to_owners(
         request
             .headers_mut()
             .extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
-        let (opening, pull, max_wait) = (
-            node.peers.open(request),
-            Arc::clone(pull),
-            node.config.forward_timeout,
-        );
+        let opening = node.peers.open(request);
+        let pull = Arc::clone(pull);
+        let max_wait = node.config.forward_timeout;
         let name = format!("the server {server}, which has the partitions {partitions}");
         asking.spawn(async move {
             let response = opening

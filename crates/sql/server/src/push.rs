@@ -185,10 +185,8 @@ pub(crate) async fn start(
     if query.limit == Some(0) {
         outlet.close(Ok(()));
     }
-    let (rows, confinement) = (
-        Arc::clone(&outlet),
-        QueryGuard::new(&node.config, text, None),
-    );
+    let rows = Arc::clone(&outlet);
+    let confinement = QueryGuard::new(&node.config, text, None);
     let id = format!(
         "_confluent-ksql-{}{}",
         node.config.service_id, slot.transient.id
@@ -228,7 +226,9 @@ pub(crate) async fn start(
     }
     slot.transient.set_running();
     let head = Some((slot.transient.id.clone(), schema));
-    let (kafka, sources, caller) = (node.kafka.clone(), query.sources, caller.clone());
+    let kafka = node.kafka.clone();
+    let sources = query.sources;
+    let caller = caller.clone();
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = outlet.outbox.events.closed() => Ok(()),

@@ -206,11 +206,9 @@ impl BodyWriter {
         if self.is_ended {
             return;
         }
-        let (schema, has_objects, is_last) = (
-            self.schema.clone(),
-            matches!(self.media, MediaType::Objects | MediaType::Protobuf),
-            event.is_last(),
-        );
+        let schema = self.schema.clone();
+        let has_objects = matches!(self.media, MediaType::Objects | MediaType::Protobuf);
+        let is_last = event.is_last();
         let columns = schema.as_ref().map_or(&[][..], |schema| &schema.columns);
         match event {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {

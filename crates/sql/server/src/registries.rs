@@ -49,7 +49,8 @@ impl Registries {
         else {
             return Ok(self.own.clone());
         };
-        let (login, mut known) = (caller.user_info(), self.of_callers.lock());
+        let login = caller.user_info();
+        let mut known = self.of_callers.lock();
         if let Some(registry) = known.get(&login) {
             return Ok(Some(Arc::clone(registry)));
         }

@@ -120,11 +120,9 @@ fn segments(path: &str) -> Vec<&str> {
 
 impl Rest {
     async fn respond(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
-        let (node, uri, caller) = (
-            &self.node,
-            request.uri().clone(),
-            Caller::from_request(&request),
-        );
+        let node = &self.node;
+        let uri = request.uri().clone();
+        let caller = Caller::from_request(&request);
         if *node.stopping.borrow() {
             return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."));
         }

@@ -54,7 +54,8 @@ pub(crate) fn handle_websocket(
             "This route needs a WebSocket; without one, use /query.",
         )
     })?;
-    let (node, caller) = (Arc::clone(node), Caller::from_request(request));
+    let node = Arc::clone(node);
+    let caller = Caller::from_request(request);
     tokio::spawn(async move {
         match start(&node, &body, &caller).await {
             Ok((answer, _)) => answer.send_to(socket).await,
@@ -168,7 +169,9 @@ async fn select(
         node.view_with_source(&join.relation.source.name).await;
     }
     let view = node.view_with_source(&query.from.source.name).await;
-    let (topics, properties, caller) = (node.kafka.topics(), session.properties, &session.caller);
+    let topics = node.kafka.topics();
+    let properties = session.properties;
+    let caller = &session.caller;
     let is_lookup = query.is_pull()
         && view
             .engine
@@ -182,7 +185,8 @@ async fn select(
             .engine
             .source(&query.from.source.name)
             .is_some_and(|it| !it.key_format.format.uses_registry());
-    let (engine, overrides) = (node.engine_of(caller, &view.engine)?, properties.clone());
+    let engine = node.engine_of(caller, &view.engine)?;
+    let overrides = properties.clone();
     let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
     let query = match if is_quick {
         plan()?

@@ -248,7 +248,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let mut warnings = Vec::new();
     let (mut config, mut ports) = Config::read(properties, &lent, &mut warnings)?;
     warnings.iter().for_each(|warning| warn!("{warning}"));
-    let (connectors, config) = (Connectors::new(config.connect.take()), Arc::new(config));
+    let connectors = Connectors::new(config.connect.take());
+    let config = Arc::new(config);
     let registries = Registries::new(&config.registry, lent.has_registry_login)?;
     let registry = registries
         .own
@@ -272,10 +273,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         std::thread::available_parallelism().map_or(1, usize::from),
     )
     .await?;
-    let (kafka, counts) = (
-        Kafka::connect(&config.streams).await?,
-        ServerCounters::default(),
-    );
+    let kafka = Kafka::connect(&config.streams).await?;
+    let counts = ServerCounters::default();
     let loaded = match bound {
         Some(bound) => Some((
             bound,
@@ -374,7 +373,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     });
     node.follow(&node.commands.ledger());
     finish_removals(&node).await?;
-    let (follower, (close_ports, closed)) = (Arc::clone(&node), oneshot::channel::<()>());
+    let follower = Arc::clone(&node);
+    let (close_ports, closed) = oneshot::channel::<()>();
     let following = tokio::spawn(async move {
         follower
             .commands
@@ -390,19 +390,15 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         listeners,
         Box::pin(async { _ = closed.await }),
     ));
-    (server.urls, server.served) = (
-        urls,
-        Some(ServingState {
-            node: Arc::clone(&node),
-            following,
-            serving,
-            close_ports: Some(close_ports),
-        }),
-    );
-    let (log, is_new) = (
-        &node.config.processing_log,
-        node.commands.ledger().counted == 0,
-    );
+    server.urls = urls;
+    server.served = Some(ServingState {
+        node: Arc::clone(&node),
+        following,
+        serving,
+        close_ports: Some(close_ports),
+    });
+    let log = &node.config.processing_log;
+    let is_new = node.commands.ledger().counted == 0;
     if let Some((stream, topic)) = log
         .stream
         .as_ref()

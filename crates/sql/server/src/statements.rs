@@ -70,10 +70,13 @@ pub(crate) async fn run(
     // Best effort: reads may be stale. A change catches up again, and is rejected if that fails.
     let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
     if texts.len() > 1 {
-        let (node, texts, session) = (Arc::clone(node), texts.clone(), session.clone());
+        let node = Arc::clone(node);
+        let texts = texts.clone();
+        let session = session.clone();
         blocking(move || dry_run(&node, &texts, session)).await?;
     }
-    let (mut entities, mut bytes) = (Vec::new(), 0);
+    let mut entities = Vec::new();
+    let mut bytes = 0;
     for text in &texts {
         let outcome = if bytes < MAX_ANSWER_BYTES {
             execute(node, text, &mut session).await
@@ -144,11 +147,10 @@ fn push_query_to_terminate(
 }
 
 fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
-    let (mut engine, topics) = (
-        node.engine_of(&session.caller, &node.view().engine)?,
-        node.kafka.topics(),
-    );
-    let (sandbox, mut ended) = (DryRunTopics::new(&topics), Vec::new());
+    let mut engine = node.engine_of(&session.caller, &node.view().engine)?;
+    let topics = node.kafka.topics();
+    let sandbox = DryRunTopics::new(&topics);
+    let mut ended = Vec::new();
     for text in texts {
         let (text, statement) = session.prepare(text, &engine, &node.config)?;
         let mut step = || {
@@ -273,11 +275,9 @@ async fn execute_parsed(
         Statement::DescribeConnector(name) => describe::connector(node, caller, &name.name).await?,
         Statement::ExplainQuery(id) => describe::query(node, caller, &id)?,
         Statement::Explain { statement, text } => {
-            let (engine, topics, properties) = (
-                node.engine_of(caller, &node.view().engine)?,
-                node.kafka.topics(),
-                session.properties.clone(),
-            );
+            let engine = node.engine_of(caller, &node.view().engine)?;
+            let topics = node.kafka.topics();
+            let properties = session.properties.clone();
             let kind = match &*statement {
                 Statement::Query(query) if query.is_pull() => "PULL",
                 Statement::Query(_) => "PUSH",
@@ -361,7 +361,8 @@ fn plan_and_provision(
     permissions::check_plan(caller, &engine, &plan)?;
     if !plan.is_empty() {
         // Test that the command applies, because every server will have to apply it.
-        let (known, applied) = (engine.clone(), engine.apply(&plan.command)?);
+        let known = engine.clone();
+        let applied = engine.apply(&plan.command)?;
         check_id(node, &applied, &[])?;
         // A query stored without enough resources could displace an older one at the next start.
         if let Some(query) = applied
@@ -450,7 +451,8 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     for query in &applied.terminated {
         node.persistent.await_end(&query.id).await;
     }
-    let (cleaning, topics) = (Arc::clone(&plan), node.kafka.topics());
+    let cleaning = Arc::clone(&plan);
+    let topics = node.kafka.topics();
     blocking(move || {
         Ok(cleaning
             .clean_up(&topics)
@@ -514,7 +516,9 @@ async fn append_command(
             let ledger = node.commands.ledger();
             (ledger.engine.clone(), ledger.counted)
         };
-        let (own, text, session) = (Arc::clone(node), text.to_owned(), session.clone());
+        let own = Arc::clone(node);
+        let text = text.to_owned();
+        let session = session.clone();
         let Some(attempt) =
             blocking(move || plan_and_provision(&own, engine, &text, &session)).await?
         else {

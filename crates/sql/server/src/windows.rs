@@ -12,14 +12,17 @@ const MAX_SCANNED_WINDOWS: usize = 200_000;
 pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Option<String> {
     let (store, delay) = query.windows()?;
     let count = || -> Result<String, StreamsError> {
-        let (mut read, mut open, mut next) = (0, 0, None::<(i64, i32, i64)>);
+        let mut read = 0;
+        let mut open = 0;
+        let mut next = None::<(i64, i32, i64)>;
         for owner in streams
             .owners(store.name())?
             .into_iter()
             .filter(|owner| owner.is_local)
         {
             // Windows have their own stream time, which filtered-out records do not advance.
-            let (mut time, mut closings) = (i64::MIN, BTreeMap::<i64, usize>::new());
+            let mut time = i64::MIN;
+            let mut closings = BTreeMap::<i64, usize>::new();
             for entry in streams
                 .store_in(store.clone(), &[owner.partition])?
                 .all_windows(..)?

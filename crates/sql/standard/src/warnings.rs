@@ -37,7 +37,8 @@ impl Warnings {
         message: String,
         applies: impl Fn(&[Value]) -> bool + Send + Sync + 'static,
     ) -> Check {
-        let (warnings, has_warned) = (Arc::clone(self), AtomicBool::new(false));
+        let warnings = Arc::clone(self);
+        let has_warned = AtomicBool::new(false);
         Check(Arc::new(move |values| {
             if !has_warned.load(Relaxed) && applies(values) {
                 has_warned.store(true, Relaxed);

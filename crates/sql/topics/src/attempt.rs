@@ -134,10 +134,8 @@ impl<'a, 't> Attempt<'a, 't> {
         if let Some(known) = self.tasks.iter().position(|task| task.is_for(scan)) {
             return Ok(known);
         }
-        let (spans, all) = (
-            self.tables[scan.table].spans_of(scan, self.run)?,
-            self.watches[scan.table].layout.to_engine_table().columns,
-        );
+        let spans = self.tables[scan.table].spans_of(scan, self.run)?;
+        let all = self.watches[scan.table].layout.to_engine_table().columns;
         let columns = scan
             .columns
             .iter()
@@ -175,7 +173,8 @@ impl<'a, 't> Attempt<'a, 't> {
             if self.output.buffered_bytes() < self.run.max_bytes() / 16 {
                 return Ok(());
             }
-            (*self.checks_ahead, scan.has_record) = (false, false);
+            *self.checks_ahead = false;
+            scan.has_record = false;
             if self.tables[scan.table].widen_for_all(
                 scan.reading.read_ahead(self.run.max_bytes() / 4)?,
                 &mut scan.decoder,
@@ -199,16 +198,12 @@ impl<'a, 't> Attempt<'a, 't> {
         else {
             return Ok(None);
         };
-        let (record, unknown, output) = (
-            reading.current(),
-            decoder.take_unknown_data(),
-            &mut self.output,
-        );
-        let (watch, table, run) = (
-            &mut self.watches[*table],
-            &mut self.tables[*table],
-            self.run,
-        );
+        let record = reading.current();
+        let unknown = decoder.take_unknown_data();
+        let output = &mut self.output;
+        let watch = &mut self.watches[*table];
+        let table = &mut self.tables[*table];
+        let run = self.run;
         let is_told = watch.has_warned_of_loss
             && unknown.loss().is_some()
             && !matches!(verdict, DecodeOutcome::Unreadable(_));

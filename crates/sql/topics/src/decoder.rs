@@ -143,10 +143,8 @@ impl Decoder {
         let source = &layout.source;
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
         let picks = column_origins(layout, key_count, columns);
-        let (mut used_keys, mut used_values) = (
-            vec![false; key_count],
-            vec![false; source.schema.value().count()],
-        );
+        let mut used_keys = vec![false; key_count];
+        let mut used_values = vec![false; source.schema.value().count()];
         for pick in &picks {
             match pick {
                 ColumnOrigin::Key(place) => used_keys[*place] = true,
@@ -357,7 +355,8 @@ fn record_column(column: RecordColumn, record: &Record<'_>, time: i64) -> Value 
 }
 
 fn column_origins(layout: &Layout, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
-    let (source, of_record) = (&layout.source, Vec::from_iter(layout.record_columns()));
+    let source = &layout.source;
+    let of_record = Vec::from_iter(layout.record_columns());
     let value_count = source.schema.value().count();
     let headers: Vec<&Column> = source.schema.headers().collect();
     let pick = |(position, &column): (usize, &usize)| {

@@ -143,7 +143,8 @@ fn plan(
     parsed: &Query,
     tables: &[Table],
 ) -> Result<TransientQuery, SqlError> {
-    let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
+    let mut engine = run.engine.clone();
+    let topics = MemoryTopics::default();
     let offers = || tables.iter().filter_map(Table::offer);
     offers().for_each(|offer| engine.declare(StreamInput::source(&offer.source)));
     // Declare every topic with one partition, because a single task reads them all.
@@ -199,13 +200,15 @@ impl<'a> LiveQuery<'a> {
                 has_warned_of_loss: false,
             })
         };
-        let ((row_sender, rows), (incident_sender, incidents)) = (mpsc::channel(), mpsc::channel());
+        let (row_sender, rows) = mpsc::channel();
+        let (incident_sender, incidents) = mpsc::channel();
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
         let properties = query.streams_properties();
         let properties = properties
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        let (waiting_bytes, max_bytes) = (Arc::new(AtomicUsize::new(0)), run.max_bytes());
+        let waiting_bytes = Arc::new(AtomicUsize::new(0));
+        let max_bytes = run.max_bytes();
         let waiting = Arc::clone(&waiting_bytes);
         // Cap the buffer, since a join's fan-out is unbounded. Overflow fails the query.
         let take = move |row: OutputRow| {
@@ -239,7 +242,8 @@ impl<'a> LiveQuery<'a> {
     }
 
     fn run(&mut self) -> anyhow::Result<()> {
-        let (run, mut all) = (self.run, OffsetRanges::new());
+        let run = self.run;
+        let mut all = OffsetRanges::new();
         for kind in [SourceKind::Table, SourceKind::Stream] {
             let mut spans = OffsetRanges::new();
             self.tables
@@ -327,7 +331,8 @@ impl<'a> LiveQuery<'a> {
 
     /// Reports a record's errors, or requests a restart with wider columns.
     fn check(&mut self, record: &Record<'_>) -> anyhow::Result<()> {
-        let (run, output) = (self.run, &mut self.output);
+        let run = self.run;
+        let output = &mut self.output;
         let guessed = self
             .tables
             .iter()
@@ -352,7 +357,8 @@ impl<'a> LiveQuery<'a> {
 
     /// Returns the record as the engine reads it, or `None` if it is skipped.
     fn convert(&mut self, record: &ConsumerRecord) -> anyhow::Result<Option<ConsumerRecord>> {
-        let (mut converted, record) = (record.clone(), Record::from_consumer_record(record));
+        let mut converted = record.clone();
+        let record = Record::from_consumer_record(record);
         let reader = self
             .watches
             .iter_mut()
@@ -369,10 +375,8 @@ impl<'a> LiveQuery<'a> {
         else {
             return Ok(Some(converted));
         };
-        let (failure, unknown) = (
-            input.convert(&mut converted)?,
-            input.decoder.take_unknown_data(),
-        );
+        let failure = input.convert(&mut converted)?;
+        let unknown = input.decoder.take_unknown_data();
         let is_only_truncated =
             unknown.truncated.is_some() && unknown.member.is_none() && failure.is_none();
         if self.output.is_held()

@@ -142,8 +142,8 @@ impl InferredTopic {
     /// Infers the schema again, and returns whether the columns changed.
     pub(crate) fn reinfer_schema(&mut self, run: &QueryContext<'_>) -> SqlResult<bool> {
         let registry = run.shared.registry.as_ref();
-        let (topic, [key_has_grown, value_has_grown]) =
-            (&self.source.topic, std::mem::take(&mut self.has_grown));
+        let topic = &self.source.topic;
+        let [key_has_grown, value_has_grown] = std::mem::take(&mut self.has_grown);
         if !key_has_grown && !value_has_grown {
             return Ok(false);
         }
@@ -201,7 +201,8 @@ impl InferredTopic {
                 InferredType::Text(StringContent::Times) => ("times", "TIMESTAMP"),
                 _ => return None,
             };
-            let (topic, name) = (&self.source.topic, quoted_if_needed(name));
+            let topic = &self.source.topic;
+            let name = quoted_if_needed(name);
             Some(format!(
                 "{name} of {topic} mixes {has} with other values, so it is compared and sorted as \
                  text; TRY_CAST({name} AS {sql_type}) gives the {has}, and NULL for the rest"
@@ -216,7 +217,8 @@ impl InferredTopic {
 
     /// Warns about fields that cannot be columns because their names are reserved.
     pub(crate) fn hidden_fields(&self) -> Vec<String> {
-        let (topic, mut names) = (&self.source.topic, self.guesses[1].reserved.clone());
+        let topic = &self.source.topic;
+        let mut names = self.guesses[1].reserved.clone();
         names.shared_sort();
         names
             .iter()
@@ -241,7 +243,8 @@ impl InferredTopic {
             '\t' => ", VALUE_DELIMITER='TAB'".to_owned(),
             other => format!(", VALUE_DELIMITER='{other}'"),
         };
-        let (name, topic) = (quoted_if_needed(&self.source.name), &self.source.topic);
+        let name = quoted_if_needed(&self.source.name);
+        let topic = &self.source.topic;
         Some(format!(
             "the values of {topic} look like CSV; this gives each field a column: CREATE STREAM \
              {name} ({}) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='DELIMITED'{delimiter});",
@@ -281,10 +284,8 @@ impl InferredTopic {
             .iter()
             .map(|column| column.to_sql(Quoting::IfNeeded))
             .collect();
-        let (key, value) = (
-            source.key_format.format.name(),
-            source.value_format.format.name(),
-        );
+        let key = source.key_format.format.name();
+        let value = source.value_format.format.name();
         let bare = if source.value_format.is_unwrapped() {
             ", WRAP_SINGLE_VALUE=false"
         } else {
@@ -309,7 +310,8 @@ fn sample_records(
     max_bytes: usize,
     samples: &mut [Sample; 2],
 ) -> anyhow::Result<bool> {
-    let (mut reading, mut bytes) = (run.read(spans, false)?, 0);
+    let mut reading = run.read(spans, false)?;
+    let mut bytes = 0;
     while let Some(record) = reading.next()? {
         if bytes >= max_bytes && !samples[1].is_empty() {
             return Ok(false);

@@ -10,7 +10,8 @@ const SITES: [&str; 5] = [
 
 /// Removes third-party links, and the phrases that introduce them.
 pub fn without_links(message: &str) -> String {
-    let (mut kept, mut rest) = (String::new(), message);
+    let mut kept = String::new();
+    let mut rest = message;
     while let Some(start) = rest
         .match_indices("https://")
         .map(|(at, _)| at)

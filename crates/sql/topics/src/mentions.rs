@@ -41,14 +41,13 @@ impl ColumnUsage {
             .windows(3)
             .filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
         names.extend(starred.map(|three| three[0].unquoted().to_uppercase()));
-        let (mut opened, mut whole, mut uncast) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut opened = BTreeSet::new();
+        let mut whole = BTreeSet::new();
+        let mut uncast = BTreeSet::new();
         for (index, word) in words.iter().enumerate().filter(|(_, word)| is_name(word)) {
-            let (name, before, after) = (
-                word.unquoted().to_uppercase(),
-                &words[..index],
-                &words[index + 1..],
-            );
+            let name = word.unquoted().to_uppercase();
+            let before = &words[..index];
+            let after = &words[index + 1..];
             let is_alias = before
                 .last()
                 .is_some_and(|last| last.is("AS") || last.is(")"));

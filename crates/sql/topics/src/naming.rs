@@ -16,7 +16,8 @@ pub(crate) fn resolve_tables(
     names: &[Identifier],
     text: &str,
 ) -> anyhow::Result<Vec<Table>> {
-    let (topics, mut tables) = (run.worker.wait(run.shared.names())?, Vec::<Table>::new());
+    let topics = run.worker.wait(run.shared.names())?;
+    let mut tables = Vec::<Table>::new();
     for name in names {
         if tables.iter().any(|table| table.source().name == name.name) {
             continue;

@@ -163,7 +163,8 @@ impl<'a> Output<'a> {
         let Some(held) = self.held.take() else {
             return Ok(());
         };
-        let (worker, offers) = (self.run.worker, || tables.iter().filter_map(Table::offer));
+        let worker = self.run.worker;
+        let offers = || tables.iter().filter_map(Table::offer);
         offers()
             .filter_map(|offer| offer.hint())
             .try_for_each(|hint| worker.send(Event::Notice(hint)))?;
@@ -276,15 +277,13 @@ impl<'a> Output<'a> {
         self.warn_for_registry()?;
         self.release(tables)?;
         self.flush()?;
-        let (
-            worker,
-            Output {
-                unreadable,
-                failed,
-                empty,
-                ..
-            },
-        ) = (self.run.worker, &*self);
+        let worker = self.run.worker;
+        let Output {
+            unreadable,
+            failed,
+            empty,
+            ..
+        } = &*self;
         worker.send(Event::End)?;
         if *empty > 0 {
             worker.send(Event::Notice(format!(

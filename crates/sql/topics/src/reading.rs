@@ -161,7 +161,8 @@ impl PartitionBuffer {
 
     fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
         let record = &lent.record;
-        let (key, value) = (record.key, record.value);
+        let key = record.key;
+        let value = record.value;
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
@@ -346,7 +347,9 @@ impl<'a> MergeReader<'a> {
 
     /// Extends the scan by the records that arrive in one poll.
     pub(crate) fn poll_new_records(&mut self) -> anyhow::Result<()> {
-        let (lanes, cluster, keeps_headers) = (&mut self.lanes, self.cluster, self.keeps_headers);
+        let lanes = &mut self.lanes;
+        let cluster = self.cluster;
+        let keeps_headers = self.keeps_headers;
         let visit = |lent: &LentRecord<'_>| {
             let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition))
             else {
@@ -401,13 +404,16 @@ impl<'a> MergeReader<'a> {
 
     async fn fill(&mut self, bytes_ahead: usize) -> anyhow::Result<()> {
         // Measure idleness in polls, not wall time, because a blocked sink also stalls fetches.
-        let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
+        let mut idle = Duration::ZERO;
+        let limit = self.cluster.admin.cluster().call_timeout();
         // A partition with a drained buffer may still be paused.
         self.note_positions(bytes_ahead).await?;
         while self.lanes.iter().any(PartitionBuffer::is_stalled)
             || self.is_reading_ahead(bytes_ahead)
         {
-            let (lanes, keeps_headers, mut index) = (&mut self.lanes, self.keeps_headers, 0);
+            let lanes = &mut self.lanes;
+            let keeps_headers = self.keeps_headers;
+            let mut index = 0;
             let visit = |lent: &LentRecord<'_>| {
                 if lanes[index].partition != *lent.topic_partition {
                     let Ok(found) =
@@ -443,7 +449,8 @@ impl<'a> MergeReader<'a> {
     /// Pauses partitions with full buffers. Returns whether any position advanced.
     async fn note_positions(&mut self, bytes_ahead: usize) -> anyhow::Result<bool> {
         let is_reading_ahead = self.is_reading_ahead(bytes_ahead);
-        let (consumer, mut has_moved) = (&self.cluster.consumer, false);
+        let consumer = &self.cluster.consumer;
+        let mut has_moved = false;
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
             let position = consumer.position(&lane.partition).await?;
             has_moved |= std::mem::replace(&mut lane.position, position) != position;

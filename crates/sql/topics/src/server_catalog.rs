@@ -38,7 +38,8 @@ impl ServerCatalog {
 
     /// Parses the server's responses to `/info` and [`ServerCatalog::STATEMENTS`].
     pub fn new<'a>(info: impl Into<Json<'a>>, described: impl Into<Json<'a>>) -> ServerCatalog {
-        let (info, described) = (info.into(), described.into());
+        let info = info.into();
+        let described = described.into();
         let listed = |member: &'static str| {
             items(&described)
                 .iter()

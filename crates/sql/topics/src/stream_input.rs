@@ -48,7 +48,8 @@ impl StreamInput {
         let Some(guesses) = &layout.guesses else {
             return Ok(None);
         };
-        let (all, key_count) = (&layout.source.schema.columns, guesses[0].columns.len());
+        let all = &layout.source.schema.columns;
+        let key_count = guesses[0].columns.len();
         let columns = Vec::from_iter((0..all.len()).filter(|place| {
             *place < key_count || interest.has_star || interest.names(&all[*place].name)
         }));
@@ -70,7 +71,8 @@ impl StreamInput {
         &mut self,
         record: &mut ConsumerRecord,
     ) -> anyhow::Result<Option<String>> {
-        let (mut used, mut row) = (Row::new(), vec![Value::Null; self.counts.1]);
+        let mut used = Row::new();
+        let mut row = vec![Value::Null; self.counts.1];
         match self
             .decoder
             .read(&Record::from_consumer_record(record), &mut used)?

@@ -174,7 +174,8 @@ impl Table {
             SamplingStop::Change(self.searched.saturating_mul(4)),
             run,
         )?;
-        (self.searched, self.is_searched) = (reading.count, reading.has_ended());
+        self.searched = reading.count;
+        self.is_searched = reading.has_ended();
         Ok(has_changed)
     }
 
@@ -187,7 +188,9 @@ impl Table {
         until: SamplingStop,
         run: &QueryContext<'_>,
     ) -> anyhow::Result<bool> {
-        let (mut has_changed, mut row, mut decoder) = (false, Vec::new(), None);
+        let mut has_changed = false;
+        let mut row = Vec::new();
+        let mut decoder = None;
         loop {
             let mut current = match decoder.take() {
                 Some(current) => current,
@@ -249,7 +252,8 @@ pub(crate) fn add_aliases(
         if let Columns::Guessed(offer) = &mut table.columns
             && offer.add_aliases(interest, run)?
         {
-            (has_any, table.is_searched) = (true, false);
+            has_any = true;
+            table.is_searched = false;
         }
     }
     Ok(has_any)

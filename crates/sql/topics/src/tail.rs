@@ -80,7 +80,8 @@ impl<'a> Tail<'a> {
         table: &mut Table,
     ) -> bool {
         // One bad value must not turn a column of numbers into text, and so fail every comparison.
-        let (names, columns) = (self.query.names(), &table.source().schema.columns);
+        let names = self.query.names();
+        let columns = &table.source().schema.columns;
         let mut used = earlier.source.schema.columns.iter().filter(|old| {
             names
                 .iter()

@@ -75,14 +75,12 @@ impl Topics {
         max_bytes: usize,
         confinement: Confinement,
     ) -> SqlResult<Topics> {
-        let (engine, cluster) = (
-            Engine::new(&Properties::new(), registry.clone())?,
-            Cluster {
-                admin,
-                consumer,
-                confinement,
-            },
-        );
+        let engine = Engine::new(&Properties::new(), registry.clone())?;
+        let cluster = Cluster {
+            admin,
+            consumer,
+            confinement,
+        };
         Ok(Topics {
             shared: Arc::new(SessionClients {
                 cluster,
@@ -136,7 +134,8 @@ impl Topics {
         text: &str,
         properties: &Properties,
     ) -> anyhow::Result<()> {
-        let (names, topics) = (self.names().await?, MemoryTopics::default());
+        let names = self.names().await?;
+        let topics = MemoryTopics::default();
         names.iter().for_each(|name| topics.insert(name, 1, 1));
         if let Statement::CreateSource(create) = statement
             && let Some(Value::String(name)) = create
@@ -184,7 +183,8 @@ impl Topics {
                 hint: None,
             });
         }
-        let (name, text) = (name.clone(), text.to_owned());
+        let name = name.clone();
+        let text = text.to_owned();
         let describe = move |run: &QueryContext<'_>| {
             let table = resolve_tables(run, &[name], &text)?.remove(0);
             Ok(Description {
@@ -218,12 +218,14 @@ impl Topics {
         work: impl FnOnce(&QueryContext<'_>) -> anyhow::Result<T> + Send + 'static,
         sink: &mut impl Sink,
     ) -> anyhow::Result<T> {
-        let (shared, engine) = (Arc::clone(&self.shared), self.engine.clone());
+        let shared = Arc::clone(&self.shared);
+        let engine = self.engine.clone();
         let server_rows = self.server_rows.clone();
         let settings = engine.ad_hoc_settings(&request.properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
         let job = move |worker: &Worker| {
-            let (properties, row_limit) = (&request.properties, request.row_limit);
+            let properties = &request.properties;
+            let row_limit = request.row_limit;
             let outcome = work(&QueryContext {
                 shared: &shared,
                 worker,

@@ -140,7 +140,8 @@ pub(crate) async fn run<T: Send + 'static>(
     max_written_bytes: Option<u64>,
     sink: &mut impl Sink,
 ) -> anyhow::Result<T> {
-    let ((events, mut received), (finished, outcome)) = (mpsc::channel(2), oneshot::channel());
+    let (events, mut received) = mpsc::channel(2);
+    let (finished, outcome) = oneshot::channel();
     let cancel_guard = CancelGuard(Arc::default());
     let worker = Worker {
         runtime: Handle::current(),

@@ -41,7 +41,8 @@ fn main() -> Result<(), BoxError> {
 fn run(case: &Case) -> Result<Vec<String>, BoxError> {
     let mut driver = TestDriver::named("app", |app| operators::build(app, &case.operators))?;
     driver.set("emit.final.compat", "in_memory")?;
-    let (mut seen, mut written) = (std::collections::HashMap::new(), Vec::new());
+    let mut seen = std::collections::HashMap::new();
+    let mut written = Vec::new();
     for (topic, key, value, timestamp, has_header) in &case.records {
         let mut record = RawRecord::new(
             key.clone().map(Bytes::from),

@@ -109,12 +109,16 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             grace,
             ..
         } = *operator;
-        let (name, held, grace) = (&*format!("op{at}"), &format!("held{at}"), grace.millis());
+        let name = &*format!("op{at}");
+        let held = &format!("held{at}");
+        let grace = grace.millis();
         let source = Topic::<Text, Text>::named(format!("in-{at}"));
         let stream = |input: usize| &streams[&operator.inputs[input]];
         let table = |input: usize| &tables[&operator.inputs[input]];
         let windowed = || &windows[&operator.inputs[0]];
-        let (mut new_stream, mut new_table, mut new_windows) = (None, None, None);
+        let mut new_stream = None;
+        let mut new_table = None;
+        let mut new_windows = None;
         match &*operator.name {
             "stream" => new_stream = Some(app.stream(source)),
             "table" => {
@@ -210,9 +214,8 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
                 });
             }
             "join_global" => {
-                let (global, key) = (&globals[&operator.inputs[1]], |_: &Text, value: &Text| {
-                    Some(key_of(value.as_ref()))
-                });
+                let global = &globals[&operator.inputs[1]];
+                let key = |_: &Text, value: &Text| Some(key_of(value.as_ref()));
                 new_stream = Some(match variant {
                     0 => stream(0).join_global(global, key, inner_joiner),
                     _ => stream(0).left_join_global(global, key, |a, b| outer_joiner(Some(a), b)),

@@ -27,7 +27,8 @@ impl TestDriver {
                     records, committed, ..
                 }) = old.remove(&driver.queue_partition(&driver.queues[at]))
                 {
-                    (driver.queues[at].records, driver.queues[at].committed) = (records, committed);
+                    driver.queues[at].records = records;
+                    driver.queues[at].committed = committed;
                 }
             }
             driver.restart()

@@ -390,7 +390,9 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             rekeyed: false,
             ..self.changes.clone()
         };
-        let (key_format, value_format, out) = (key.clone(), value.clone(), read.out.clone());
+        let key_format = key.clone();
+        let value_format = value.clone();
+        let out = read.out.clone();
         builder.inputs[input]
             .source
             .readers

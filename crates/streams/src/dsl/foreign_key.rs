@@ -153,11 +153,9 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         if !change.latest || change.new.is_none() && change.old.is_none() {
             return Ok(());
         }
-        let (old, new, hash) = (
-            self.target(change.old.as_ref())?,
-            self.target(change.new.as_ref())?,
-            self.hash(change.new.as_ref())?,
-        );
+        let old = self.target(change.old.as_ref())?;
+        let new = self.target(change.new.as_ref())?;
+        let hash = self.hash(change.new.as_ref())?;
         let mut send = |target: &Option<Vec<u8>>, instruction| {
             self.subscribe(cx, key, hash, target.as_deref(), instruction)
         };
@@ -359,21 +357,17 @@ impl<K: Data, V: Data> Table<K, V> {
     ) -> Table<K, R> {
         (other.demand)(UpstreamRequirement::Old);
         (self.demand)(UpstreamRequirement::Old);
-        let (left_rows, right_rows, place) = (
-            self.enable_lookup(),
-            other.enable_lookup(),
-            format!("the join {name}"),
-        );
-        let (left, right, app) = (self.changes.node, other.changes.node, &self.changes.app);
+        let left_rows = self.enable_lookup();
+        let right_rows = other.enable_lookup();
+        let place = format!("the join {name}");
+        let left = self.changes.node;
+        let right = other.changes.node;
+        let app = &self.changes.app;
         let mut builder = app.builder();
-        let (left_key, left_value) = (
-            require_format(&mut builder, self.changes.key.clone(), &place),
-            require_format(&mut builder, self.value.clone(), &place),
-        );
-        let (right_key, right_value) = (
-            require_format(&mut builder, other.changes.key.clone(), &place),
-            require_format(&mut builder, other.value.clone(), &place),
-        );
+        let left_key = require_format(&mut builder, self.changes.key.clone(), &place);
+        let left_value = require_format(&mut builder, self.value.clone(), &place);
+        let right_key = require_format(&mut builder, other.changes.key.clone(), &place);
+        let right_value = require_format(&mut builder, other.value.clone(), &place);
         let subscriptions = Repartition::new(
             &mut builder,
             left,
@@ -405,7 +399,8 @@ impl<K: Data, V: Data> Table<K, V> {
             value: None,
             rekeyed: false,
         };
-        let (hash_topic, out) = (format!("{}-vh", subscriptions.topic), results.out.clone());
+        let hash_topic = format!("{}-vh", subscriptions.topic);
+        let out = results.out.clone();
         let this = Arc::new(Join {
             is_left,
             foreign_key,
@@ -468,7 +463,8 @@ fn murmur3(bytes: &[u8]) -> [u8; 16] {
                 .wrapping_mul(C1),
         )
     };
-    let (mut h1, mut h2) = (104_729_u64, 104_729_u64);
+    let mut h1 = 104_729_u64;
+    let mut h2 = 104_729_u64;
     let (blocks, tail) = bytes.as_chunks::<16>();
     for block in blocks {
         let (k1, k2) = mix(u128::from_le_bytes(*block));

@@ -193,10 +193,8 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
     }
 
     fn write(&self, cx: &mut Cx, key: &K, value: Option<&V>) -> Flow {
-        let (key, stored) = (
-            self.key(key)?,
-            self.rows.stored(cx.record.timestamp.max(0), value)?,
-        );
+        let key = self.key(key)?;
+        let stored = self.rows.stored(cx.record.timestamp.max(0), value)?;
         let was = cx.get(self.rows.store, &key)?;
         cx.write(self.rows.store, &key, was, stored)?;
         Ok(())
@@ -212,10 +210,8 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
         keys: impl RangeBounds<K>,
         mut visit: impl FnMut(&mut ProcessorContext<'a, A, B>, K, V) -> Result<bool, BoxError>,
     ) -> Result<(), BoxError> {
-        let (from, to) = (
-            encode_bound(keys.start_bound(), |key| self.key(key))?,
-            encode_bound(keys.end_bound(), |key| self.key(key))?,
-        );
+        let from = encode_bound(keys.start_bound(), |key| self.key(key))?;
+        let to = encode_bound(keys.end_bound(), |key| self.key(key))?;
         for ScanRange { span, reverse } in self.rows.key.order.scan_ranges(from, to, false) {
             let mut cursor = Cursor::new(self.rows.store, span, reverse);
             while let Some((key, stored)) = cursor.next(cx.open(self.rows.store)?)? {
@@ -238,8 +234,9 @@ impl<K: Data, V: Data> WindowStore<K, V> {
         key: &K,
         starts: impl RangeBounds<i64>,
     ) -> Result<Vec<(i64, V)>, BoxError> {
-        let (rows, (first, last), mut found) =
-            (&self.0.rows, inclusive_bounds(&starts), Vec::new());
+        let rows = &self.0.rows;
+        let (first, last) = inclusive_bounds(&starts);
+        let mut found = Vec::new();
         let cx = cx.open(rows.store)?;
         let mut cursor = Cursor::new(
             rows.store,
@@ -275,11 +272,9 @@ impl<K: Data, V: Data> WindowStore<K, V> {
     }
 
     fn write(&self, cx: &mut Cx, key: &K, start: i64, value: Option<&V>) -> Flow {
-        let (store, key, stored) = (
-            self.0.rows.store,
-            self.0.key(key)?,
-            self.0.rows.stored(cx.record.timestamp.max(0), value)?,
-        );
+        let store = self.0.rows.store;
+        let key = self.0.key(key)?;
+        let stored = self.0.rows.stored(cx.record.timestamp.max(0), value)?;
         let row = TimedKey {
             key: &key[..],
             time: start,
@@ -458,7 +453,8 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
     }
 
     fn timer(self, by_clock: bool, interval: Duration, work: TimerWork<S, K, V>) -> Self {
-        let (mut builder, interval_ms) = (self.stream.app.builder(), millis(interval));
+        let mut builder = self.stream.app.builder();
+        let interval_ms = millis(interval);
         if interval_ms == 0 {
             builder.refuse(format!(
                 "a timer of {} needs an interval of at least 1 ms",
@@ -471,7 +467,8 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
             &format!("timer {} {by_clock} {interval_ms}", self.timers),
             if by_clock { -1 } else { 0 },
         );
-        let (out, stores) = (self.stream.out.clone(), self.stores.clone());
+        let out = self.stream.out.clone();
+        let stores = self.stores.clone();
         let fire = Box::new(move |cx: &mut Cx, time| {
             ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| {
                 work(cx, &stores, time)

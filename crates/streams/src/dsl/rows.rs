@@ -50,7 +50,8 @@ pub(crate) fn require_format<T: Data>(
 /// Detects a `HashMap` or `HashSet` inside `AsJson`, based on the type name.
 fn has_json_in_random_order(type_name: &str) -> bool {
     type_name.match_indices("::AsJson<").any(|(at, opening)| {
-        let (inside, mut depth) = (&type_name[at + opening.len()..], 1);
+        let inside = &type_name[at + opening.len()..];
+        let mut depth = 1;
         let is_end = |letter: char| {
             depth += i32::from(letter == '<') - i32::from(letter == '>');
             depth == 0
@@ -109,12 +110,11 @@ impl<K: Data, V: Data> TypedStore<K, V> {
             ));
         }
         let at = builder.store(node, &name, kind, retention_ms);
-        let (spec, place) = (&mut builder.stores[at], format!("the store {name}"));
+        let spec = &mut builder.stores[at];
+        let place = format!("the store {name}");
         spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
-        let (key, value) = (
-            resolve_format(key, &mut spec.problem, &place),
-            resolve_format(value, &mut spec.problem, &place),
-        );
+        let key = resolve_format(key, &mut spec.problem, &place);
+        let value = resolve_format(value, &mut spec.problem, &place);
         if has_json_in_random_order(std::any::type_name::<K>()) {
             let suggested_fix =
                 "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";

@@ -57,7 +57,8 @@ where
         return;
     };
     input.source.readers.push(Box::new(move |cx, key, value| {
-        let (timestamp, written) = (cx.record.timestamp, cx.outputs.len());
+        let timestamp = cx.record.timestamp;
+        let written = cx.outputs.len();
         if !take(&mut FastPathContext { cx, sink: &sink }, key, value)? {
             cx.record.timestamp = timestamp;
             return stream(cx, key, value);

@@ -58,17 +58,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         number: impl Fn(Option<&K>, &V) -> Option<u32> + Send + Sync + 'static,
     ) {
         let mut builder = self.app.builder();
-        let ((key, value), place) = (
-            self.formats_in(&topic),
-            format!("the topic {}", topic.name()),
-        );
+        let (key, value) = self.formats_in(&topic);
+        let place = format!("the topic {}", topic.name());
         if topic.is_pattern {
             builder.refuse(format!("{} {PATTERN_NOT_WRITABLE}", topic.name()));
         }
-        let (key, value) = (
-            require_format(&mut builder, key, &place),
-            require_format(&mut builder, value, &place),
-        );
+        let key = require_format(&mut builder, key, &place);
+        let value = require_format(&mut builder, value, &place);
         let sink = Sink::new(
             &mut builder,
             self.node,

@@ -31,7 +31,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         record: &InputRecord<'_, K, V>,
         size: i64,
     ) -> Flow {
-        let (store, time) = (self.rows.store, record.timestamp);
+        let store = self.rows.store;
+        let time = record.timestamp;
         let span = stores::timed_rows(
             cx,
             store,
@@ -67,13 +68,15 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
     }
 
     fn process_in_reverse(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
-        let (time, left_start) = (self.record.timestamp, self.record.timestamp - self.size);
+        let time = self.record.timestamp;
+        let left_start = self.record.timestamp - self.size;
         let mut before = None;
         while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
             if start > time {
                 continue;
             } else if start < left_start {
-                (before, self.previous) = (Some(stored), Some(newest));
+                before = Some(stored);
+                self.previous = Some(newest);
                 break;
             } else if start > left_start {
                 self.right.get_or_insert_with(|| stored.clone());
@@ -114,11 +117,12 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
     }
 
     fn process_early_record(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
-        let (time, mut first) = (self.record.timestamp, None);
+        let time = self.record.timestamp;
+        let mut first = None;
         while let Some((start, newest, stored)) = self.next(cx, &mut cursor)? {
             if start == 0 {
-                (first, self.previous) =
-                    (Some(stored), Some(newest).filter(|newest| *newest < time));
+                first = Some(stored);
+                self.previous = Some(newest).filter(|newest| *newest < time);
             } else if start <= time {
                 self.right = Some(stored.clone());
                 self.add(cx, start, Some(stored.clone()), Some(&stored))?;

@@ -113,14 +113,10 @@ impl Topology {
         format: fn(Format<V>) -> Option<Format<W>>,
     ) -> Stream<K, W> {
         let mut builder = self.builder();
-        let ((key, value), place) = (
-            topic.formats(KeyWindowing::Plain),
-            format!("the topic {}", topic.name()),
-        );
-        let (key, value) = (
-            require_format(&mut builder, key, &place),
-            require_format(&mut builder, value, &place),
-        );
+        let (key, value) = topic.formats(KeyWindowing::Plain);
+        let place = format!("the topic {}", topic.name());
+        let key = require_format(&mut builder, key, &place);
+        let value = require_format(&mut builder, value, &place);
         let described = describe_input(&mut builder, &topic, key.shape);
         let input = builder.input(described, global);
         builder.inputs[input].source.framing = topic.framing;
@@ -156,16 +152,15 @@ impl Topology {
             value: None,
             rekeyed: false,
         };
-        let (out, by_content) = (stream.out.clone(), extractor.is_some());
+        let out = stream.out.clone();
+        let by_content = extractor.is_some();
         let decode = Arc::new(
             move |record: &RecordContext,
                   key_bytes: Option<&[u8]>,
                   value_bytes: Option<&[u8]>|
                   -> Flow<_> {
-                let (key, value) = (
-                    key.decode(&record.topic, key_bytes)?,
-                    value.decode(&record.topic, value_bytes)?,
-                );
+                let key = key.decode(&record.topic, key_bytes)?;
+                let value = value.decode(&record.topic, value_bytes)?;
                 let timestamp = extractor.as_ref().map_or(Ok(None), |extract| {
                     extract(key.as_ref(), value.as_ref(), record)
                 })?;
@@ -506,7 +501,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         builder.async_queues += 1;
         drop(builder);
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
-            let (call, out) = (map(value), out.clone());
+            let call = map(value);
+            let out = out.clone();
             let future = Box::pin(async move {
                 let result = call.await.map_err(Into::into);
                 Box::new(move |cx: &mut Cx| out.pass(cx, key, result?)) as DeferredWork
@@ -568,10 +564,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             ));
         }
         let place = format!("the repartition {name}");
-        let (key, value) = (
-            require_format(&mut builder, self.key.clone(), &place),
-            require_format(&mut builder, self.value.clone(), &place),
-        );
+        let key = require_format(&mut builder, self.key.clone(), &place);
+        let value = require_format(&mut builder, self.value.clone(), &place);
         let Repartition {
             sink, input, node, ..
         } = Repartition::new(

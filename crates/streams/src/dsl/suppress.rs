@@ -91,10 +91,8 @@ impl<K: Data, V: Data> Suppression<K, V> {
             return cx.drop_null();
         };
         cx.state.raise(self.time, cx.record.timestamp);
-        let (old, new) = (
-            self.rows.value_bytes(change.old.as_ref())?,
-            self.rows.value_bytes(change.new.as_ref())?,
-        );
+        let old = self.rows.value_bytes(change.old.as_ref())?;
+        let new = self.rows.value_bytes(change.new.as_ref())?;
         let was = cx.get(store, &buffered_key(&key))?;
         let held = was.as_deref().map(BufferedChange::parse).transpose()?;
         let (prior, time) = held
@@ -122,10 +120,8 @@ impl<K: Data, V: Data> Suppression<K, V> {
 
     /// Emits the rows that are due, and evicts the oldest while the buffer is over its limit.
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
-        let (store, oldest) = (
-            self.rows.store,
-            cx.description.stores[self.rows.store].oldest,
-        );
+        let store = self.rows.store;
+        let oldest = cx.description.stores[self.rows.store].oldest;
         let due = cx.state.register(self.time) - self.wait_ms
             + if cx.settings.compat { self.early_ms } else { 0 };
         if cx.state.register(oldest) > due && !self.is_over_limit(cx)? {
@@ -141,7 +137,8 @@ impl<K: Data, V: Data> Suppression<K, V> {
                 cx.state.set(oldest, i64::MAX);
                 return Ok(());
             };
-            let (time, key) = (leading_time(&index)?, &index[9..]);
+            let time = leading_time(&index)?;
+            let key = &index[9..];
             cx.state.set(oldest, time);
             if time > due && !self.is_over_limit(cx)? {
                 return Ok(());
@@ -240,7 +237,9 @@ impl<K: Data, V: Data> Table<K, V> {
             is_final: end.is_some(),
             out: changes.out.clone(),
         });
-        let (idle, rows, parent) = (this.clone(), this.rows.clone(), self.lookup.clone());
+        let idle = this.clone();
+        let rows = this.rows.clone();
+        let parent = self.lookup.clone();
         builder.waiting.push((
             changes.node,
             BufferingHook {
@@ -314,7 +313,8 @@ struct Sorter<K, V> {
 
 impl<K: Data, V: Data> Sorter<K, V> {
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
-        let (timestamp, store) = (cx.record.timestamp, self.rows.store);
+        let timestamp = cx.record.timestamp;
+        let store = self.rows.store;
         // Like in Java, records with a null key or value do not advance the buffer's time.
         let bytes = self
             .rows
@@ -357,10 +357,8 @@ impl<K: Data, V: Data> Sorter<K, V> {
 
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let oldest = cx.description.stores[self.rows.store].oldest;
-        let (first, due) = (
-            cx.state.register(oldest).max(0),
-            cx.state.register(self.time) - self.grace_ms,
-        );
+        let first = cx.state.register(oldest).max(0);
+        let due = cx.state.register(self.time) - self.grace_ms;
         if first > due {
             return Ok(());
         }
@@ -378,11 +376,10 @@ impl<K: Data, V: Data> Sorter<K, V> {
     fn emit_range(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
         let (page, rest) = stores::read_batch(cx, self.rows.store, span)?;
         for (row, stored) in page {
-            let (held, key) = (
-                BufferedChange::parse(&stored)?,
-                row.get(9..row.len().saturating_sub(4))
-                    .ok_or_else(malformed)?,
-            );
+            let held = BufferedChange::parse(&stored)?;
+            let key = row
+                .get(9..row.len().saturating_sub(4))
+                .ok_or_else(malformed)?;
             cx.write(self.rows.store, &row, Some(stored.clone()), None)?;
             cx.release(held.record, key, held.new, |cx| {
                 self.out.emit(

@@ -87,11 +87,10 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let app = changes.app.share();
         let mut builder = app.builder();
         store.key = store.key.or(changes.key.clone());
-        let (key, value) = (store.key.clone(), store.value.clone());
-        let (history_ms, keeps_rows) = (
-            store.options.history_ms.unwrap_or(0),
-            store.options.keeps_rows,
-        );
+        let key = store.key.clone();
+        let value = store.value.clone();
+        let history_ms = store.options.history_ms.unwrap_or(0);
+        let keeps_rows = store.options.keeps_rows;
         let rows = TypedStore::new(&mut builder, changes.node, store, kind, history_ms);
         let used = Flag::new(true);
         let this = Arc::new(TableStore {
@@ -101,12 +100,10 @@ impl<K: Data, V: Data> TableStore<K, V> {
             used: used.clone(),
             keeps_rows,
         });
-        let (spec, flushed, looked_up, sends_old) = (
-            &mut builder.stores[this.rows.store],
-            this.clone(),
-            this.rows.clone(),
-            this.sends_old.clone(),
-        );
+        let spec = &mut builder.stores[this.rows.store];
+        let flushed = this.clone();
+        let looked_up = this.rows.clone();
+        let sends_old = this.sends_old.clone();
         spec.used = used.clone();
         spec.hooks.forward = Some(Box::new(move |cx, key, old, new| {
             let TableStore {
@@ -115,10 +112,8 @@ impl<K: Data, V: Data> TableStore<K, V> {
                 sends_old,
                 ..
             } = &*flushed;
-            let (old, new) = (
-                rows.read(old.filter(|_| sends_old.is_set()))?,
-                rows.read(new)?,
-            );
+            let old = rows.read(old.filter(|_| sends_old.is_set()))?;
+            let new = rows.read(new)?;
             let timestamp = new.as_ref().map_or(cx.record.timestamp, |row| row.1);
             let change = Change {
                 new: new.map(|row| row.0),
@@ -148,14 +143,12 @@ impl<K: Data, V: Data> TableStore<K, V> {
             }
             sends_old.is_set()
         };
-        let (holders, changes) = (
-            vec![changes.node],
-            Stream {
-                key,
-                rekeyed: false,
-                ..changes
-            },
-        );
+        let holders = vec![changes.node];
+        let changes = Stream {
+            key,
+            rekeyed: false,
+            ..changes
+        };
         (
             this,
             Table {
@@ -196,7 +189,8 @@ impl<K: Data, V: Data> TableStore<K, V> {
     }
 
     fn put(&self, cx: &mut Cx, key: K, new: Option<V>, versioned: bool) -> Flow {
-        let (rows, store) = (&self.rows, self.rows.store);
+        let rows = &self.rows;
+        let store = self.rows.store;
         if !self.used.is_set() {
             return if key.is_null() {
                 cx.drop_null()
@@ -236,10 +230,8 @@ impl<K: Data, V: Data> TableStore<K, V> {
                 },
             );
         }
-        let (time, stored) = (
-            cx.record.timestamp,
-            rows.stored(cx.record.timestamp, new.as_ref())?,
-        );
+        let time = cx.record.timestamp;
+        let stored = rows.stored(cx.record.timestamp, new.as_ref())?;
         let latest = stores::put_version(cx, store, &bytes, time, stored.clone())?;
         // Java also logs rejected versions, which a restore may accept after compaction.
         if latest.is_some() || cx.settings.compat {
@@ -358,7 +350,8 @@ impl Topology {
         mut store: Store<K, V>,
         global: bool,
     ) -> (Table<K, V>, TypedStore<K, V>) {
-        let (name, by_content) = (topic.name().to_owned(), topic.extractor.is_some());
+        let name = topic.name().to_owned();
+        let by_content = topic.extractor.is_some();
         if topic.is_pattern {
             self.builder().refuse(format!(
                 "{name} is a pattern, which only a stream can read; call to_table on that stream"
@@ -379,7 +372,8 @@ impl Topology {
         }
         let spec = &mut builder.stores[rows.store];
         if global {
-            (spec.description.changelog, spec.description.cached) = (Changelog::None, false);
+            spec.description.changelog = Changelog::None;
+            spec.description.cached = false;
         } else if reuses_source && let Some((key, value)) = key.zip(value) {
             spec.description.changelog = Changelog::Source(name.clone());
             let rows = rows.clone();
@@ -431,7 +425,8 @@ impl<K: Data, V: Data> Table<K, V> {
         let mut nullable = Topic::named(topic.name());
         (nullable.key, nullable.value, nullable.shape) =
             (topic.key, topic.value.map(Format::nullable), topic.shape);
-        (nullable.partitioner, nullable.is_pattern) = (topic.partitioner, topic.is_pattern);
+        nullable.partitioner = topic.partitioner;
+        nullable.is_pattern = topic.is_pattern;
         self.changes().to(nullable);
     }
 
@@ -517,19 +512,19 @@ impl<K: Data, V: Data> Table<K, V> {
         compute: View<K, V, W>,
         drops_needless_tombstones: bool,
     ) -> Table<K, W> {
-        let (sends_old, parent, parent_demand) =
-            (Flag::default(), self.lookup.clone(), self.demand.clone());
-        let (has_old, on_lookup) = (sends_old.clone(), compute.clone());
+        let sends_old = Flag::default();
+        let parent = self.lookup.clone();
+        let parent_demand = self.demand.clone();
+        let has_old = sends_old.clone();
+        let on_lookup = compute.clone();
         let changes = self
             .changes
             .feed(self.changes.keyed_child(), move |cx, key, change, out| {
                 let compute = |value: Option<V>| {
                     value.map_or(Ok(None), |value| compute(&key, value, &cx.record))
                 };
-                let (new, old) = (
-                    compute(change.new)?,
-                    compute(change.old.filter(|_| has_old.is_set()))?,
-                );
+                let new = compute(change.new)?;
+                let old = compute(change.old.filter(|_| has_old.is_set()))?;
                 if drops_needless_tombstones && has_old.is_set() && new.is_none() && old.is_none() {
                     return Ok(());
                 }

@@ -91,8 +91,9 @@ impl<K: Data, V: Data> Table<K, V> {
         if alone[1] {
             (right.demand)(UpstreamRequirement::Old);
         }
-        let (left_rows, right_rows, sends_old) =
-            (left.enable_lookup(), right.enable_lookup(), Flag::default());
+        let left_rows = left.enable_lookup();
+        let right_rows = right.enable_lookup();
+        let sends_old = Flag::default();
         let mut builder = left.changes.app.builder();
         builder.copartition(left.changes.node, right.changes.node);
         let node = builder.node(&[left.changes.node, right.changes.node]);
@@ -105,7 +106,8 @@ impl<K: Data, V: Data> Table<K, V> {
             value: None,
             rekeyed: false,
         };
-        let (forwards, backwards) = (join.clone(), join.clone());
+        let forwards = join.clone();
+        let backwards = join.clone();
         left.changes.out.attach(join_side_operator(
             right_rows.clone(),
             alone[0],
@@ -122,10 +124,8 @@ impl<K: Data, V: Data> Table<K, V> {
             backwards,
         ));
         let lookup = move |cx: &mut Cx, key: &K, _| {
-            let ((left, left_time), (right, right_time)) = (
-                left_rows(cx, key, LATEST)?.unzip(),
-                right_rows(cx, key, LATEST)?.unzip(),
-            );
+            let (left, left_time) = left_rows(cx, key, LATEST)?.unzip();
+            let (right, right_time) = right_rows(cx, key, LATEST)?.unzip();
             Ok(join(left.as_ref(), right.as_ref()).zip(left_time.max(right_time)))
         };
         let demands = [left.demand.clone(), right.demand.clone()];
@@ -138,10 +138,8 @@ impl<K: Data, V: Data> Table<K, V> {
             }
             true
         };
-        let (holders, grace_ms) = (
-            [&left.holders[..], &right.holders].concat(),
-            left.grace_ms.max(right.grace_ms),
-        );
+        let holders = [&left.holders[..], &right.holders].concat();
+        let grace_ms = left.grace_ms.max(right.grace_ms);
         Table {
             changes,
             value: None,

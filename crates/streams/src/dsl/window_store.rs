@@ -146,7 +146,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             .saturating_sub(size)
             .saturating_add(advance)
             .max(0);
-        let (first, mut taken) = (earliest - earliest % advance, false);
+        let first = earliest - earliest % advance;
+        let mut taken = false;
         for start in std::iter::successors(Some(first), |start| start.checked_add(advance))
             .take_while(|start| *start <= record.timestamp)
         {
@@ -174,7 +175,9 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         gap: i64,
         merge: &Merge<K, A>,
     ) -> Flow<bool> {
-        let (store, time, compat) = (self.rows.store, record.timestamp, cx.settings.compat);
+        let store = self.rows.store;
+        let time = record.timestamp;
+        let compat = cx.settings.compat;
         // A session whose final result was emitted must not be merged into another.
         let first_end = (time - gap).max(if compat {
             0
@@ -186,8 +189,10 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             stores::timed_rows(cx, store, record.bytes, first_end, i64::MAX),
             false,
         );
-        let (mut start, mut end, mut sum, mut merged) =
-            (time, time, self.aggregator.initial.clone(), Vec::new());
+        let mut start = time;
+        let mut end = time;
+        let mut sum = self.aggregator.initial.clone();
+        let mut merged = Vec::new();
         while let Some((row, stored)) = cursor.next(cx)? {
             let row = TimedKey::parse(&row)?;
             if row.extra > time.saturating_add(gap) {
@@ -202,7 +207,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
                 Some(sum) => merge(record.key, sum, part)?,
                 None => sum = Some(part),
             }
-            (start, end) = (start.min(row.extra), end.max(row.time));
+            start = start.min(row.extra);
+            end = end.max(row.time);
             merged.push((
                 TimedKey {
                     key: record.bytes,
@@ -270,15 +276,14 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
 
     /// Emits the final results that are due, and only then lets windows expire.
     pub(super) fn close(self: &Arc<Self>, cx: &mut Cx) -> Flow {
-        let (close, emitted) = (self.close_time(cx), cx.state.register(self.emitted));
-        let (first, last) = (
-            if emitted < 0 {
-                0
-            } else {
-                self.last_closed(emitted) + 1
-            },
-            self.last_closed(close),
-        );
+        let close = self.close_time(cx);
+        let emitted = cx.state.register(self.emitted);
+        let first = if emitted < 0 {
+            0
+        } else {
+            self.last_closed(emitted) + 1
+        };
+        let last = self.last_closed(close);
         let has_starts = match self.kind {
             Kind::Hopping { advance, .. } => {
                 (first - 1).div_euclid(advance) < last.div_euclid(advance)
@@ -407,18 +412,14 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         new: Option<&[u8]>,
     ) -> Flow {
         let row = TimedKey::parse(row)?;
-        let (old, (new, timestamp)) = (
-            self.rows.read(old.filter(|_| self.sends_old.is_set()))?,
-            self.rows.read(new)?.unzip(),
-        );
-        let (key, change) = (
-            self.window(self.rows.read_key(&row.key)?, &row),
-            Change {
-                new,
-                old: old.map(|row| row.0),
-                latest: true,
-            },
-        );
+        let old = self.rows.read(old.filter(|_| self.sends_old.is_set()))?;
+        let (new, timestamp) = self.rows.read(new)?.unzip();
+        let key = self.window(self.rows.read_key(&row.key)?, &row);
+        let change = Change {
+            new,
+            old: old.map(|row| row.0),
+            latest: true,
+        };
         cx.at(
             self.timestamp(&row, timestamp.unwrap_or(cx.record.timestamp)),
             |cx| self.updates.emit(cx, key, change),

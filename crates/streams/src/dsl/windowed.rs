@@ -338,15 +338,13 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
         aggregator: Aggregator<K, V, A>,
         merge: Option<Merge<K, A>>,
     ) -> WindowedTable<K, A> {
-        let (
-            input,
-            name,
-            WindowOptions {
-                kind,
-                grace_ms,
-                idle_ms,
-            },
-        ) = (self.grouped.input(&store), store.name.clone(), self.rules);
+        let input = self.grouped.input(&store);
+        let name = store.name.clone();
+        let WindowOptions {
+            kind,
+            grace_ms,
+            idle_ms,
+        } = self.rules;
         let (store_kind, shape, grace, retention, slack_ms) = match kind {
             Kind::Hopping { size, .. } => (
                 StoreKind::Windows { size_ms: size },
@@ -371,13 +369,11 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             ),
         };
         let updates: Stream<Windowed<K>, Change<A>> = input.child();
-        let (finals, late) = (
-            updates.child(),
-            Stream {
-                value: input.value.clone(),
-                ..input.keyed_child()
-            },
-        );
+        let finals = updates.child();
+        let late = Stream {
+            value: input.value.clone(),
+            ..input.keyed_child()
+        };
         self.late.iter().for_each(|topic| late.to(topic.clone()));
         store.key = store.key.or(input.key.clone());
         let value = store.value.clone();
@@ -398,11 +394,9 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             sends_old: Flag::default(),
             sends_finals: Flag::default(),
         });
-        let (flushed, idle, spec) = (
-            this.clone(),
-            this.clone(),
-            &mut builder.stores[this.rows.store],
-        );
+        let flushed = this.clone();
+        let idle = this.clone();
+        let spec = &mut builder.stores[this.rows.store];
         spec.description.slack_ms = slack_ms;
         spec.hooks.forward = Some(Box::new(move |cx, row, old, new| {
             flushed.forward(cx, row, old, new)
@@ -418,7 +412,8 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
 
         let holder = updates.node;
         let table = |changes: Stream<Windowed<K>, Change<A>>, closed: bool| {
-            let (windows, sends_old) = (this.clone(), this.sends_old.clone());
+            let windows = this.clone();
+            let sends_old = this.sends_old.clone();
             Table {
                 changes: Stream {
                     key: Some(this.rows.key.clone().shaped(shape)),

@@ -136,10 +136,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let emit = |cx: &mut Cx, partner: Option<&B>| {
             join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result))
         };
-        let (bytes, stored) = (
-            this.rows.key_bytes(&key)?,
-            this.rows.stored(timestamp, Some(&value))?,
-        );
+        let bytes = this.rows.key_bytes(&key)?;
+        let stored = this.rows.stored(timestamp, Some(&value))?;
         // Java emits expired unmatched records only if this record's key and value are non-null.
         if !cx.settings.compat {
             self.release(cx)?;
@@ -161,8 +159,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     timestamp - other.ahead_ms,
                     last,
                 );
-                let (mut partners, mut matched) =
-                    (Cursor::new(other.rows.store, span, false), false);
+                let mut partners = Cursor::new(other.rows.store, span, false);
+                let mut matched = false;
                 while let Some((_, partner)) = partners.next(cx)? {
                     let Some((partner, at)) = other.rows.read(Some(&partner))? else {
                         continue;
@@ -223,11 +221,9 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
 
     fn emit_unmatched(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
-            let (is_left, bytes, value) = (
-                key[0] == 1,
-                &key[9..],
-                value.get(1..).ok_or_else(malformed)?,
-            );
+            let is_left = key[0] == 1;
+            let bytes = &key[9..];
+            let value = value.get(1..).ok_or_else(malformed)?;
             cx.release(cx.record_at(leading_time(key)?), bytes, Some(value), |cx| {
                 let (key, result) = if is_left {
                     (
@@ -298,7 +294,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             Unmatched::new(cx, store, [(0, i64::MAX); 2])?,
         );
         while let Some((key, list)) = records.next(cx)? {
-            let (side, timestamp) = (usize::from(key[0]), leading_time(&key)?);
+            let side = usize::from(key[0]);
+            let timestamp = leading_time(&key)?;
             cx.state.set(self.java_oldest, timestamp);
             if open == [true; 2] {
                 break;
@@ -374,13 +371,12 @@ fn read_list(stored: &[u8]) -> Flow<Vec<&[u8]>> {
 /// Appends a value to the list of its key, timestamp and side.
 fn buffer_unmatched(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value: &[u8]) -> Flow {
     let was = cx.get(store, key)?;
-    let (mut values, value) = (
-        was.as_deref()
-            .map(read_list)
-            .transpose()?
-            .unwrap_or_default(),
-        [&[u8::from(is_left)], value].concat(),
-    );
+    let mut values = was
+        .as_deref()
+        .map(read_list)
+        .transpose()?
+        .unwrap_or_default();
+    let value = [&[u8::from(is_left)], value].concat();
     values.push(&value);
     let mut list = [&[SIZED_ENTRIES], &(values.len() as i32).to_be_bytes()[..]].concat();
     values
@@ -517,7 +513,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         );
         for store in [left_rows.store, right_rows.store] {
             let description = &mut builder.stores[store].description;
-            (description.retention_ms, description.slack_ms) = (before_ms + after_ms + grace_ms, 1);
+            description.retention_ms = before_ms + after_ms + grace_ms;
+            description.slack_ms = 1;
         }
         let mut registers = |name: &str| {
             (
@@ -525,8 +522,8 @@ impl<K: Data, V: Data> Stream<K, V> {
                 builder.volatile_register(0),
             )
         };
-        let ((left_sequence, left_oldest), (right_sequence, right_oldest)) =
-            (registers(&left_name), registers(&right_name));
+        let (left_sequence, left_oldest) = registers(&left_name);
+        let (right_sequence, right_oldest) = registers(&right_name);
         let this = Arc::new(Join {
             left: Side {
                 rows: left_rows,
@@ -553,7 +550,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             java_oldest: builder.volatile_register(i64::MAX),
             out: joined.out.clone(),
         });
-        let (idle, on_left) = (this.clone(), this.clone());
+        let idle = this.clone();
+        let on_left = this.clone();
         if until_end {
             let ending = this.clone();
             builder

@@ -169,7 +169,8 @@ impl Application {
 
     /// Returns the global tables' topics, or the other tasks' named inputs and changelogs.
     pub(super) fn topics(&self, global: bool) -> impl Iterator<Item = &str> {
-        let (description, is_grouped) = (self.description(), self.mode == Mode::Grouped);
+        let description = self.description();
+        let is_grouped = self.mode == Mode::Grouped;
         description
             .subtopologies
             .iter()

@@ -181,10 +181,8 @@ impl Streams {
                 StreamsError::Unavailable(format!("cannot listen for signals: {error}"))
             })
         };
-        let (mut interrupt, mut terminate) = (
-            listen(SignalKind::interrupt())?,
-            listen(SignalKind::terminate())?,
-        );
+        let mut interrupt = listen(SignalKind::interrupt())?;
+        let mut terminate = listen(SignalKind::terminate())?;
         let mut signalled = async || {
             tokio::select! {
                 _ = interrupt.recv() => {}
@@ -233,13 +231,11 @@ impl Streams {
             host,
             ..
         } = self;
-        let (plan, mut settings) = (
-            plan?,
-            Settings {
-                logged: mode == Mode::Grouped,
-                ..Settings::default()
-            },
-        );
+        let plan = plan?;
+        let mut settings = Settings {
+            logged: mode == Mode::Grouped,
+            ..Settings::default()
+        };
         config::check_names(&merged_properties, &mut settings)?;
         handlers
             .into_iter()
@@ -323,7 +319,8 @@ impl Streams {
         };
         let admin = Admin::new(pool.cluster.clone());
         let global = directory.claim("global").filter(|_| has_global);
-        let (description, memory_bytes) = (Arc::clone(&plan.description), config.memory_bytes);
+        let description = Arc::clone(&plan.description);
+        let memory_bytes = config.memory_bytes;
         let group = (mode == Mode::Grouped)
             .then(|| (admin.clone(), id.clone(), config.group_configs.clone()));
         let prepared = pool.io().spawn(async move {

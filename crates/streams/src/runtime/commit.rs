@@ -172,10 +172,8 @@ impl ThreadTasks {
                 else {
                     continue;
                 };
-                let (key, value) = (
-                    output.key.map(Bytes::copy_from_slice),
-                    output.value.map(Bytes::copy_from_slice),
-                );
+                let key = output.key.map(Bytes::copy_from_slice);
+                let value = output.value.map(Bytes::copy_from_slice);
                 let record = Record {
                     offset: self.local_offset,
                     timestamp: output.timestamp,
@@ -240,7 +238,8 @@ impl ThreadTasks {
 
     /// Sends the deferred changelog records, starting with the most downstream store.
     async fn send_changelogs_after_outputs(&mut self) -> Result<(), StreamsError> {
-        let (mut stores, mut committed) = (BTreeSet::new(), Offsets::new());
+        let mut stores = BTreeSet::new();
+        let mut committed = Offsets::new();
         for work in self.all.values().filter(|work| !work.unlogged.is_empty()) {
             stores.extend(work.unlogged.keys().copied());
             committed.extend(
@@ -299,7 +298,8 @@ impl ThreadTasks {
         for id in &ids {
             self.send(*id).await?;
         }
-        let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
+        let mut offsets = Offsets::new();
+        let metadata = self.app.cluster.metadata();
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
             // Offsets and checkpoints refer to topics by name, so check that none was recreated.
             let used = work
@@ -372,7 +372,8 @@ impl ThreadTasks {
             work.must_commit = false;
             for input in &mut work.inputs {
                 if let Some(next) = offsets.remove(&input.partition) {
-                    (input.committed, input.is_committed) = (next, true);
+                    input.committed = next;
+                    input.is_committed = true;
                 }
             }
         }

@@ -494,10 +494,8 @@ impl Config {
         let no_reset = ("auto.offset.reset", "none");
         // Never auto-create a deleted topic: a changelog would come back without its configs.
         let no_creation = ("allow.auto.create.topics", "false");
-        let (input, global) = (
-            consumer("main.consumer.", &[no_reset, no_creation])?,
-            consumer("global.consumer.", &[no_reset, no_creation])?,
-        );
+        let input = consumer("main.consumer.", &[no_reset, no_creation])?;
+        let global = consumer("global.consumer.", &[no_reset, no_creation])?;
         let restore = consumer(
             "restore.consumer.",
             &[no_reset, no_creation, ("isolation.level", "read_committed")],

@@ -40,10 +40,9 @@ impl InitialPartitionCounts {
     /// them, so the highest committed partition is used instead.
     pub(super) fn learn(&mut self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) {
         for (topic, (id, known)) in &mut self.0 {
-            let (own, name) = (
-                offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)),
-                metadata_key(*id),
-            );
+            let own =
+                offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX));
+            let name = metadata_key(*id);
             let carried = own
                 .clone()
                 .filter_map(|(_, offset)| offset_metadata::get_entry(&offset.metadata, &name))

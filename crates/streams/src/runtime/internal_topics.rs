@@ -125,7 +125,8 @@ pub(super) async fn configs_for_writing(
 }
 
 async fn rule_configs(app: &Application, topic: &str) -> Option<Properties> {
-    let (resources, keys) = ([ConfigResource::topic(topic)], RULE_KEYS.map(str::to_owned));
+    let resources = [ConfigResource::topic(topic)];
+    let keys = RULE_KEYS.map(str::to_owned);
     let entries = app
         .admin
         .describe_configs(&resources, Some(&keys), false, false)

@@ -67,10 +67,8 @@ pub(super) async fn check_no_stranded_records(
     for (partition, topic_id) in &partitions {
         let offset_in =
             |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
-        let (start, end) = (
-            offset_in(&firsts).max(offset_in(&committed)),
-            offset_in(&ends),
-        );
+        let start = offset_in(&firsts).max(offset_in(&committed));
+        let end = offset_in(&ends);
         if start >= end {
             continue;
         }

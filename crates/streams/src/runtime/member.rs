@@ -48,7 +48,8 @@ struct Job<T>(oneshot::Receiver<T>);
 
 impl<T: Send + 'static> Job<T> {
     fn start(wake: &Arc<Notify>, work: impl Future<Output = T> + Send + 'static) -> Job<T> {
-        let (wake, (mut sender, receiver)) = (Arc::clone(wake), oneshot::channel());
+        let wake = Arc::clone(wake);
+        let (mut sender, receiver) = oneshot::channel();
         tokio::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
@@ -110,7 +111,8 @@ pub(super) async fn run(
     number: usize,
     is_global: bool,
 ) -> Result<(), StreamsError> {
-    let (wake, thread) = (Arc::clone(&app.wakes[number]), number + 1);
+    let wake = Arc::clone(&app.wakes[number]);
+    let thread = number + 1;
     let member_id = format!("{}-{thread}", app.directory.process_id);
     let link = (app.mode == Mode::Grouped && !is_global).then(|| {
         Arc::new(MemberLink::new(
@@ -189,11 +191,10 @@ impl Member {
     async fn work(&mut self) -> Result<(), StreamsError> {
         loop {
             // Create these futures before polling, so that no wake-up is missed.
-            let (input, changelogs) = (Arc::clone(&self.input), self.changelogs.clone());
-            let (fetched, logged) = (
-                input.changed(),
-                changelogs.as_ref().unwrap_or(&input).changed(),
-            );
+            let input = Arc::clone(&self.input);
+            let changelogs = self.changelogs.clone();
+            let fetched = input.changed();
+            let logged = changelogs.as_ref().unwrap_or(&input).changed();
             let is_stopping = self.app.ending.borrow().is_stopping
                 || (!self.is_global && self.app.patterns.is_changing());
             let outcome = if is_stopping {
@@ -245,7 +246,8 @@ impl Member {
         }
         if let Some(opened) = Job::finished(&mut self.opening) {
             opened?.into_iter().try_for_each(|work| self.add(work))?;
-            (is_busy, self.has_updates) = (true, true);
+            is_busy = true;
+            self.has_updates = true;
         }
         is_busy |= self.restore()?;
         if self
@@ -283,10 +285,8 @@ impl Member {
                     self.app.mode == Mode::UntilEnd && !self.is_global,
                 )?;
             }
-            let (queued, has_worked) = (
-                self.works.local_offset,
-                work.process(self.app.clock.now_ms())?,
-            );
+            let queued = self.works.local_offset;
+            let has_worked = work.process(self.app.clock.now_ms())?;
             with_stall_detection(
                 &self.app,
                 self.works.thread,
@@ -316,7 +316,8 @@ impl Member {
     }
 
     fn next_deadline(&self) -> Instant {
-        let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
+        let now = Instant::now();
+        let now_ms = self.app.clock.now_ms();
         let running = self
             .works
             .all
@@ -382,8 +383,9 @@ impl Member {
             )
             .await?;
             self.app.status().committed_at_ms = Some(self.app.clock.now_ms());
-            (self.committed_at, self.failures, self.has_updates) =
-                (Some(Instant::now()), None, true);
+            self.committed_at = Some(Instant::now());
+            self.failures = None;
+            self.has_updates = true;
             self.works
                 .all
                 .values_mut()
@@ -432,7 +434,8 @@ impl Member {
         }
         self.close(|work| !stays(work));
         link.own(tasks.clone());
-        (self.target, self.has_updates) = (None, true);
+        self.target = None;
+        self.has_updates = true;
         if target.is_some() {
             if self.works.writer.is_none() {
                 // Starting the producer ends a previous run's open transaction, which blocks
@@ -468,7 +471,8 @@ impl Member {
 
     /// Starts opening newly assigned tasks, and redistributes the memory budget.
     fn set_target_tasks(&mut self, target: Tasks) {
-        let (app, all) = (&self.app, &self.works.all);
+        let app = &self.app;
+        let all = &self.works.all;
         let has_stores = |id: &&TaskId| {
             app.description()
                 .subtopologies
@@ -501,7 +505,8 @@ impl Member {
             are_new,
         };
         self.opening = Some(Job::start(&self.works.wake, opening.open()));
-        (self.target, self.has_updates) = (Some(target), true);
+        self.target = Some(target);
+        self.has_updates = true;
     }
 
     fn add(&mut self, mut work: OpenTask) -> Result<(), StreamsError> {
@@ -555,7 +560,8 @@ impl Member {
                 std::mem::take(&mut work.inputs)
                     .into_iter()
                     .for_each(|input| work.read(input, &self.input));
-                (work.role, is_busy) = (TaskRole::Active, true);
+                work.role = TaskRole::Active;
+                is_busy = true;
             }
         }
         if self.works.all.values().all(OpenTask::is_running) {
@@ -583,7 +589,10 @@ impl Member {
     }
 
     async fn drop_all(&mut self) {
-        (self.target, self.opening, self.maintenance, self.changelogs) = (None, None, None, None);
+        self.target = None;
+        self.opening = None;
+        self.maintenance = None;
+        self.changelogs = None;
         self.close(|_| true);
         self.publish();
         if let Some(writer) = self.works.writer.take() {
@@ -684,7 +693,8 @@ impl Member {
     }
 
     fn start_maintenance(&mut self) -> Result<(), StreamsError> {
-        let (app, link) = (Arc::clone(&self.app), self.works.link.clone());
+        let app = Arc::clone(&self.app);
+        let link = self.works.link.clone();
         self.maintained_at = Instant::now() + self.maintenance_interval();
         self.works
             .all
@@ -760,7 +770,8 @@ impl Member {
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
-        let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
+        let had_spare_group = self.has_spare_group;
+        let is_global = self.is_global;
         let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
         // Failures are retried in the next maintenance run.
         let maintenance = async move {
@@ -837,14 +848,16 @@ impl Member {
     fn apply_maintenance(&mut self, findings: MaintenanceResult) -> Result<(), StreamsError> {
         self.has_spare_group = findings.has_spare_group;
         if findings.must_renew {
-            (self.renewed_at, self.has_renewed) = (Instant::now(), true);
+            self.renewed_at = Instant::now();
+            self.has_renewed = true;
             self.works
                 .all
                 .values_mut()
                 .filter(|work| work.is_running())
                 .for_each(|work| work.must_commit = true);
         }
-        let (app, metadata) = (Arc::clone(&self.app), self.app.cluster.metadata());
+        let app = Arc::clone(&self.app);
+        let metadata = self.app.cluster.metadata();
         for work in self.works.all.values_mut() {
             for log in work
                 .logs

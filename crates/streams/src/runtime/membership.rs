@@ -126,8 +126,11 @@ impl MemberLink {
     /// Joins again, after the member has dropped all tasks and ended its transaction.
     pub(super) fn rejoin(&self) {
         let mut state = self.state();
-        (state.target, state.lost, state.owned) = (None, None, Tasks::default());
-        (state.must_rejoin, state.seen_at) = (true, Instant::now());
+        state.target = None;
+        state.lost = None;
+        state.owned = Tasks::default();
+        state.must_rejoin = true;
+        state.seen_at = Instant::now();
         self.wake_heartbeats.notify_one();
     }
 }
@@ -239,7 +242,8 @@ impl HeartbeatProtocol for Membership {
     fn turn(&mut self) -> MemberAction<Tasks> {
         let mut state = self.link.state();
         if std::mem::take(&mut state.must_rejoin) {
-            (self.epoch, self.reported) = (0, None);
+            self.epoch = 0;
+            self.reported = None;
         }
         if state.seen_at.elapsed() > self.app.config.max_poll_interval {
             tracing::warn!(
@@ -313,7 +317,8 @@ impl HeartbeatProtocol for Membership {
 
     fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
-            (self.reported, self.has_failed) = (None, true);
+            self.reported = None;
+            self.has_failed = true;
             return self.handle_error(
                 ErrorCode::from_code(response.error_code),
                 response.error_message,
@@ -382,7 +387,8 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn unanswered(&mut self, error: ClientError) -> ClientError {
-        (self.reported, self.has_failed) = (None, true);
+        self.reported = None;
+        self.has_failed = true;
         if error.is_unsupported_version() {
             return ApiError::new(
                 ErrorCode::UnsupportedVersion,
@@ -404,7 +410,8 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn on_lost(&mut self) {
-        (self.epoch, self.reported) = (0, None);
+        self.epoch = 0;
+        self.reported = None;
         self.link.state().lost = Some("the member is no longer in the group".to_owned());
         self.link.wake_member.notify_one();
     }
@@ -493,7 +500,8 @@ impl Membership {
             self.app.status().stalls.group_warning = None;
             return self.warned.clear();
         };
-        let (detail, code) = (&status.status_detail, i16::from(status.status_code) + 1000);
+        let detail = &status.status_detail;
+        let code = i16::from(status.status_code) + 1000;
         let (max_wait, advice) = match status.status_code {
             MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => (
                 patterns::MISSING_TOPIC_GRACE.max(2 * interval),

@@ -83,9 +83,11 @@ impl MetricsPort {
 fn exposition(app: &Application, format: Format) -> String {
     let state = app.current_state();
     let status = app.status();
-    let (tasks, with_dropped) = (status.tasks(false), status.tasks(true));
-    let (counters, restarts, committed_at_ms) =
-        (status.counters, status.restarts, status.committed_at_ms);
+    let tasks = status.tasks(false);
+    let with_dropped = status.tasks(true);
+    let counters = status.counters;
+    let restarts = status.restarts;
+    let committed_at_ms = status.committed_at_ms;
     drop(status);
 
     let own = || Labels::one("application", &app.id);

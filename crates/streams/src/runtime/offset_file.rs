@@ -206,10 +206,8 @@ mod tests {
     #[test]
     fn backup_tracks_group_offsets_without_regressing_own_commits() {
         let root = tempfile::tempdir().expect("a directory");
-        let (file, id) = (
-            OffsetFile::open(root.path().join("offsets.json")),
-            Uuid([1; 16]),
-        );
+        let file = OffsetFile::open(root.path().join("offsets.json"));
+        let id = Uuid([1; 16]);
         file.fit(None, &[("in", id)].into(), |_| false);
         let [kept, given_up, foreign] =
             [0, 1, 2].map(|partition| TopicPartition::new("in", partition));
@@ -229,10 +227,8 @@ mod tests {
     #[test]
     fn an_offset_lasts_only_as_long_as_its_cluster_its_topic_and_the_internal_topics() {
         let root = tempfile::tempdir().expect("a directory");
-        let (path, partition) = (
-            root.path().join("offsets.json"),
-            TopicPartition::new("in", 3),
-        );
+        let path = root.path().join("offsets.json");
+        let partition = TopicPartition::new("in", 3);
         let opened = |cluster: &str, input: u8, log: u8| {
             let file = OffsetFile::open(path.clone());
             let ids = [("in", Uuid([input; 16])), ("log", Uuid([log; 16]))].into();

@@ -197,7 +197,8 @@ impl TaskOpener {
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
-        let (mut committed, mut in_group) = (Offsets::new(), Offsets::new());
+        let mut committed = Offsets::new();
+        let mut in_group = Offsets::new();
         if let Some(link) = &self.link {
             committed = offsets::committed(app, link, &inputs).await?;
             let is_incomplete = committed.len() < inputs.len();
@@ -257,8 +258,10 @@ impl TaskOpener {
                     topic_id,
                     ..
                 } = input;
-                let (first, end) = (offset_in(&firsts, &partition), offset_in(&ends, &partition));
-                let (known, is_active) = (stored.get(&partition), work.role != TaskRole::Standby);
+                let first = offset_in(&firsts, &partition);
+                let end = offset_in(&ends, &partition);
+                let known = stored.get(&partition);
+                let is_active = work.role != TaskRole::Standby;
                 let mut start = known.cloned().unwrap_or_default();
                 match epoch_ends.get(&partition) {
                     Some(&kept) if kept < start.offset => {
@@ -389,7 +392,8 @@ impl TaskOpener {
 
     /// Returns the offsets from all sources (group, backup, host), and the backup-only subset.
     fn stored_offsets(&self, works: &[OpenTask], in_group: &Offsets) -> (Offsets, Offsets) {
-        let (mut stored, mut copied) = (Offsets::new(), Offsets::new());
+        let mut stored = Offsets::new();
+        let mut copied = Offsets::new();
         for work in works {
             for Input {
                 index,
@@ -526,11 +530,9 @@ impl TaskOpener {
                 return Ok(state);
             }
             if let Some(claim) = app.directory.claim(&id.to_string()) {
-                let (description, bytes, is_kept) = (
-                    Arc::clone(&app.plan.description),
-                    self.memory_bytes,
-                    self.link.is_some(),
-                );
+                let description = Arc::clone(&app.plan.description);
+                let bytes = self.memory_bytes;
+                let is_kept = self.link.is_some();
                 let has_file = claim.path().exists();
                 let open =
                     move || TaskState::open(description, claim, bytes, is_kept).map(Arc::new);
@@ -658,7 +660,8 @@ impl TaskOpener {
         works: &mut [OpenTask],
         epoch_ends: &ListedOffsets,
     ) -> Result<(), StreamsError> {
-        let (app, now_ms) = (&self.app, self.app.clock.now_ms());
+        let app = &self.app;
+        let now_ms = self.app.clock.now_ms();
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else {
             return Ok(());
         };
@@ -691,8 +694,8 @@ impl TaskOpener {
             for log in &mut work.logs {
                 match checkpoints.get(&log.name) {
                     Some(checkpoint) if checkpoint.offset >= log.position => {
-                        (log.position, log.leader_epoch) =
-                            (checkpoint.offset, checkpoint.leader_epoch);
+                        log.position = checkpoint.offset;
+                        log.leader_epoch = checkpoint.leader_epoch;
                     }
                     Some(_) => {}
                     None => {

@@ -31,7 +31,8 @@ pub(super) const MISSING_TOPIC_GRACE: Duration = Duration::from_secs(20);
 
 /// Resolves the initial matches. In group mode, waits until every sub-topology has a topic.
 pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
-    let (description, mut warned) = (app.description(), BTreeSet::new());
+    let description = app.description();
+    let mut warned = BTreeSet::new();
     loop {
         let found = list_matches(app).await?;
         let mut must_wait = false;

@@ -94,10 +94,8 @@ impl Pool {
         threads: usize,
     ) -> Result<Arc<Pool>, StreamsError> {
         config::check_names(&properties, &mut Settings::default())?;
-        let (admin, name) = (
-            clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?,
-            name.to_owned(),
-        );
+        let admin = clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?;
+        let name = name.to_owned();
         let threads = threads.max(1);
         // Give user closures the same stack size as a main thread.
         let work = Threads::start(
@@ -136,7 +134,8 @@ impl Pool {
         host: Option<Arc<dyn Host>>,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
-        let (io, mut work) = (self.io.handle.clone(), Box::pin(work));
+        let io = self.io.handle.clone();
+        let mut work = Box::pin(work);
         self.work.handle.spawn(poll_fn(move |context| {
             let mut polled = Poll::Pending;
             let mut poll = || {

@@ -170,7 +170,9 @@ impl ChangelogPartition {
             self.end = batches.end_offset.unwrap_or(self.end);
         }
         if let Some(mut sorter) = self.sorter.take() {
-            let (store, mut stored, mut restored) = (self.stores[0], Vec::new(), Ok(()));
+            let store = self.stores[0];
+            let mut stored = Vec::new();
+            let mut restored = Ok(());
             loop {
                 let more = batches.visit_batch(&mut |lent| {
                     let record = &lent.record;
@@ -237,7 +239,8 @@ impl ChangelogPartition {
                 break;
             };
             if self.is_source && record.offset >= self.end {
-                (self.position, self.ahead) = (self.end, Some((record, batches)));
+                self.position = self.end;
+                self.ahead = Some((record, batches));
                 break;
             }
             for store in &self.stores {

@@ -133,7 +133,8 @@ impl Sorter {
             return self.drain_memory(visit);
         }
         self.spill(path)?;
-        (self.entries, self.index) = (Vec::new(), Vec::new());
+        self.entries = Vec::new();
+        self.index = Vec::new();
         let Some(file) = &self.file else {
             return Ok(());
         };
@@ -157,7 +158,8 @@ impl Sorter {
         }
         let mut last: Option<Vec<u8>> = None;
         while let Some(mut head) = heads.peek_mut() {
-            let (run, key) = (&mut runs[head.1], std::mem::take(&mut head.0.0));
+            let run = &mut runs[head.1];
+            let key = std::mem::take(&mut head.0.0);
             if last.as_ref() != Some(&key) {
                 visit(&key, run.has_value.then_some(&run.value))?;
             }

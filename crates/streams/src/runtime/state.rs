@@ -94,7 +94,8 @@ impl TaskState {
             let (file, checkpoints) = StateFile::open(&state.path, memory_bytes / 4)?;
             state.read_from(&file)?;
             let mut disk = state.disk();
-            (disk.file, disk.checkpoints) = (Some(file), checkpoints);
+            disk.file = Some(file);
+            disk.checkpoints = checkpoints;
             Ok(())
         });
         if let Err(error) = &opened {
@@ -129,7 +130,9 @@ impl TaskState {
     pub(super) fn clear(&self) -> Result<(), StreamsError> {
         let mut disk = self.disk();
         self.rows.write().fill_with(Rows::default);
-        (disk.checkpoints, disk.recent_bytes, disk.unsynced) = (Checkpoints::new(), 0, 0);
+        disk.checkpoints = Checkpoints::new();
+        disk.recent_bytes = 0;
+        disk.unsynced = 0;
         let file = disk.file.take();
         drop(catch_unwind(AssertUnwindSafe(|| drop(file))));
         self.catch_corruption(|| {
@@ -376,7 +379,8 @@ impl ByteStore for TaskState {
                 }
             }) {
                 let (key, value) = entry?;
-                let (key, mut is_hidden) = (key.value(), false);
+                let key = key.value();
+                let mut is_hidden = false;
                 while let Some((newer, value)) = recent.next_if(|(newer, _)| {
                     if reverse {
                         ***newer >= *key

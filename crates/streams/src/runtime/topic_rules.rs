@@ -156,10 +156,8 @@ impl Rejection {
     /// Returns the error that names the topic, the record's key, the cause and the fix.
     pub(super) fn error(&self, topic: &str, is_internal: bool, key: Option<&[u8]>) -> ClientError {
         let which = key.map_or("without a key".to_owned(), |key| {
-            let (shown, more) = (
-                &key[..key.len().min(SHOWN_BYTES)],
-                if key.len() > SHOWN_BYTES { "..." } else { "" },
-            );
+            let shown = &key[..key.len().min(SHOWN_BYTES)];
+            let more = if key.len() > SHOWN_BYTES { "..." } else { "" };
             let text = str::from_utf8(shown).map_or_else(
                 |_| format!("\"{}\"", shown.escape_ascii()),
                 |text| format!("{text:?}"),

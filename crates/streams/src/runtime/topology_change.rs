@@ -75,7 +75,9 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         drop(app.changing_topology.lock().await);
         return Ok(());
     };
-    let (admin, group, spare) = (&app.admin, &app.id, backup_group_id(app));
+    let admin = &app.admin;
+    let group = &app.id;
+    let spare = backup_group_id(app);
     let failed = |error| {
         fault::client_error(
             format!("the topology has changed, and the group {group} cannot be replaced"),

@@ -157,7 +157,8 @@ fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
         .partitions
         .iter()
         .find(|partition| partition.isr_nodes.len() < partition.replica_nodes.len())?;
-    let (in_sync, replicas) = (partition.isr_nodes.len(), partition.replica_nodes.len());
+    let in_sync = partition.isr_nodes.len();
+    let replicas = partition.replica_nodes.len();
     Some(format!(
         "{name}-{} has only {in_sync} of its {replicas} replicas in sync",
         partition.partition_index
@@ -169,7 +170,8 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     if app.mode == Mode::UntilEnd {
         return;
     }
-    let (mut standstills, mut unassigned_since) = (StallTracker::default(), None);
+    let mut standstills = StallTracker::default();
+    let mut unassigned_since = None;
     let idle = Duration::from_millis(app.settings.max_task_idle_ms.max(0).unsigned_abs());
     let threshold = (TASK_STALL_TIME + app.config.commit_interval).saturating_add(idle);
     loop {
@@ -329,7 +331,8 @@ mod tests {
 
     #[test]
     fn task_stalls_only_with_lag_and_no_progress() {
-        let (mut standstills, start) = (StallTracker::default(), Instant::now());
+        let mut standstills = StallTracker::default();
+        let start = Instant::now();
         let mut is_stuck = |seconds: u64, offsets: [i64; 2]| {
             let inputs = offsets
                 .map(|offset| InputStatus {

@@ -59,7 +59,8 @@ impl Input {
         start: OffsetAndMetadata,
         end: i64,
     ) -> Input {
-        let (position, leader_epoch) = (start.offset, start.leader_epoch);
+        let position = start.offset;
+        let leader_epoch = start.leader_epoch;
         Input {
             index,
             partition,
@@ -102,7 +103,8 @@ impl Input {
                     }
                 },
             };
-            let (mut position, mut is_past_stop) = (self.position, false);
+            let mut position = self.position;
+            let mut is_past_stop = false;
             let visited = batches.visit_batch(&mut |lent| {
                 let record = &lent.record;
                 is_past_stop = record.offset >= stop;

@@ -74,10 +74,8 @@ impl OutputTopic {
         output: &Output<'_>,
         refusal: &Rejection,
     ) -> Result<(), StreamsError> {
-        let (topic, error) = (
-            &self.name,
-            refusal.error(&self.name, self.is_internal, output.key),
-        );
+        let topic = &self.name;
+        let error = refusal.error(&self.name, self.is_internal, output.key);
         let Origin {
             topic: source,
             offset,
@@ -266,10 +264,8 @@ impl Writer {
         let Some(work) = tasks.get_mut(&id) else {
             return Ok(());
         };
-        let (first, entries) = (
-            self.journal.entries.len(),
-            self.admit(work, &outputs, goes).await?,
-        );
+        let first = self.journal.entries.len();
+        let entries = self.admit(work, &outputs, goes).await?;
         if !entries.is_empty() {
             self.journal.size_bytes += outputs.size_bytes() + size_of_val(&entries[..]);
             self.journal.parts.push((id, outputs));
@@ -298,7 +294,8 @@ impl Writer {
     ) -> Result<Vec<Entry>, StreamsError> {
         // Caches each destination's topic index and partition count.
         let mut known: Vec<(_, (usize, usize))> = Vec::new();
-        let (mut entries, mut renewed) = (Vec::with_capacity(outputs.len()), BTreeSet::new());
+        let mut entries = Vec::with_capacity(outputs.len());
+        let mut renewed = BTreeSet::new();
         // Cache missing topics, or the client would send a metadata request per record.
         let mut missing = BTreeSet::new();
         let mut now_ms = self.app.clock.now_ms();
@@ -331,10 +328,8 @@ impl Writer {
                     facts
                 }
             };
-            let (place, partition) = (
-                (self.journal.parts.len(), index),
-                output.partition(partitions),
-            );
+            let place = (self.journal.parts.len(), index);
+            let partition = output.partition(partitions);
             let mut entry = Entry {
                 place,
                 target,
@@ -382,8 +377,8 @@ impl Writer {
             }
             self.begin()
                 .map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
-            let (topic, (task, output)) =
-                (&self.topics[entry.target].name, self.journal.output(&entry));
+            let topic = &self.topics[entry.target].name;
+            let (task, output) = self.journal.output(&entry);
             let sent = self
                 .producer
                 .send_tagged(entry.record(topic, &output), at as u64)
@@ -417,7 +412,8 @@ impl Writer {
         destination: Destination,
         chosen: Option<&str>,
     ) -> Result<(usize, usize), StreamsError> {
-        let (app, description) = (&self.app, self.app.description());
+        let app = &self.app;
+        let description = self.app.description();
         // Like in Java, output topics may be auto-created, but internal topics may not.
         let (name, is_internal) = match destination {
             Destination::Sink(sink) => (
@@ -622,7 +618,8 @@ fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
             it.value.is_none(),
         )
     });
-    let (mut parts, mut part) = (Vec::new(), Outputs::default());
+    let mut parts = Vec::new();
+    let mut part = Outputs::default();
     for (_, it) in sorted {
         part.append(&it);
         if BATCH_OVERHEAD + record_size(0, 0, it.key, it.value, it.headers) > limit - limit / 16 {

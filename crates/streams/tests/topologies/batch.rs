@@ -72,8 +72,11 @@ fn window_key(window: &Windowed<String>) -> String {
 }
 
 fn build_full_topology(app: &Topology, grace: std::time::Duration) {
-    let (size, idle) = ((SIZE as u64).millis(), 1.hour());
-    let (left, right, stream) = (app.table(IN), app.table(OTHER), app.stream(IN));
+    let size = (SIZE as u64).millis();
+    let idle = 1.hour();
+    let left = app.table(IN);
+    let right = app.table(OTHER);
+    let stream = app.stream(IN);
     let counts = stream
         .group_by(|value| (value % 4).to_string())
         .count("counts");
@@ -161,9 +164,11 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .filter_map(|(key, value)| Some((key, value?)))
             .collect()
     };
-    let (left, right) = (table(false), table(true));
-    let (mut counts, mut sums, mut times) =
-        (Rows::new(), Rows::new(), BTreeMap::<_, Vec<i64>>::new());
+    let left = table(false);
+    let right = table(true);
+    let mut counts = Rows::new();
+    let mut sums = Rows::new();
+    let mut times = BTreeMap::<_, Vec<i64>>::new();
     for (key, value, time) in records(inputs, false) {
         *counts.entry((value % 4).to_string()).or_default() += 1;
         *sums.entry(key.clone()).or_default() += value;
@@ -194,7 +199,9 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .map(|(key, value, row)| (key.clone(), mix(Some(value), row)))
             .collect()
     };
-    let (mut hopping, mut sliding, mut sessions) = (Rows::new(), Rows::new(), Rows::new());
+    let mut hopping = Rows::new();
+    let mut sliding = Rows::new();
+    let mut sessions = Rows::new();
     for (key, mut times) in times {
         times.sort_unstable();
         let add = |rows: &mut Rows, start: i64, end: i64, last: i64| {
@@ -261,7 +268,9 @@ fn records(inputs: &[Input], is_other: bool) -> Vec<(String, i64, i64)> {
 }
 
 fn expected_join_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
-    let (left, right, mut pairs) = (records(inputs, false), records(inputs, true), Vec::new());
+    let left = records(inputs, false);
+    let right = records(inputs, true);
+    let mut pairs = Vec::new();
     let near = |a: &(String, i64, i64), b: &(String, i64, i64)| {
         a.0 == b.0 && (a.2 - SIZE..=a.2 + 3).contains(&b.2)
     };

@@ -273,7 +273,8 @@ fn a_full_buffer_stops_the_application_whatever_the_handler_says() {
 fn the_largest_timestamps_and_durations_overflow_nowhere() {
     for length in [10.millis(), std::time::Duration::MAX] {
         let mut test = TestDriver::new(|app| {
-            let (input, groups) = (app.stream(IN), app.stream(IN).group_by_key());
+            let input = app.stream(IN);
+            let groups = app.stream(IN).group_by_key();
             groups
                 .window(Tumbling::of(length).grace(length))
                 .count("a")

@@ -95,12 +95,11 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
     let ranges: Vec<_> = bounds()
         .flat_map(|from| bounds().map(move |to| (from.clone(), to)))
         .collect();
-    let (rows, found) = (
-        || Topic::<K, i64>::new("rows"),
-        || Topic::<(), Vec<K>>::new("found"),
-    );
+    let rows = || Topic::<K, i64>::new("rows");
+    let found = || Topic::<(), Vec<K>>::new("found");
     let mut test = TestDriver::new(|app| {
-        let (store, ranges) = (app.store::<K, i64>("plain"), ranges.clone());
+        let store = app.store::<K, i64>("plain");
+        let ranges = ranges.clone();
         app.stream(rows())
             .to_table(Store::named("versions").versioned(1.day()));
         app.stream(rows())

@@ -210,10 +210,14 @@ fn a_processors_window_store_expires() {
 
 #[test]
 fn map_async_is_concurrent_up_to_its_limit_and_keeps_order() {
-    let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (barrier, seen) = (Arc::new(tokio::sync::Barrier::new(3)), most.clone());
+    let running = Arc::new(AtomicUsize::new(0));
+    let most = Arc::new(AtomicUsize::new(0));
+    let barrier = Arc::new(tokio::sync::Barrier::new(3));
+    let seen = most.clone();
     let call = move |value: i64| {
-        let (running, most, barrier) = (running.clone(), most.clone(), barrier.clone());
+        let running = running.clone();
+        let most = most.clone();
+        let barrier = barrier.clone();
         async move {
             most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             // The barrier requires three calls to be in flight at once.
@@ -271,10 +275,8 @@ fn idle_time_releases_suppressed_rows_and_unmatched_records() {
 
 #[test]
 fn a_null_value_does_not_make_later_records_late() {
-    let (input, sorted) = (
-        Topic::<String, Option<i64>>::new("in"),
-        Topic::<String, Option<i64>>::new("out"),
-    );
+    let input = Topic::<String, Option<i64>>::new("in");
+    let sorted = Topic::<String, Option<i64>>::new("out");
     let mut test = TestDriver::new(|app| {
         app.stream(input.clone())
             .in_order("sorted", 10.millis())
@@ -292,7 +294,8 @@ fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
     let named = |name: &str| Topic::<String, i64>::named(name);
     let mut test = TestDriver::new(|app| {
         final_counts(app);
-        let (stream, table) = (app.stream(IN), app.table(IN));
+        let stream = app.stream(IN);
+        let table = app.table(IN);
         table
             .suppress("held", 50.millis(), Buffer::unbounded())
             .to(named("held"));

@@ -86,9 +86,9 @@ fn only_an_eager_left_join_gives_null_before_the_match() {
 fn a_null_foreign_key_leaves_no_old_row() {
     for (left, expected) in [(true, "o=0+null"), (false, "o=-")] {
         let mut test = TestDriver::new(|app| {
-            let (orders, users, user) = (app.table(IN), app.table(OTHER), |order: &i64| {
-                (*order > 0).then(|| "u".to_owned())
-            });
+            let orders = app.table(IN);
+            let users = app.table(OTHER);
+            let user = |order: &i64| (*order > 0).then(|| "u".to_owned());
             let joined = match left {
                 true => orders.left_join_by("join", &users, user, |a, b| format_pair(Some(a), b)),
                 false => orders.join_by("join", &users, user, |a, b| format_pair(Some(a), Some(b))),

@@ -209,7 +209,8 @@ impl CompatibilityTest {
                 self.test_admin(&admin, session.wait_limit()),
             )
             .await?;
-        let (began, began_ms) = (Instant::now(), SystemClock::new().now_ms());
+        let began = Instant::now();
+        let began_ms = SystemClock::new().now_ms();
         let small = began_ms.to_be_bytes().to_vec();
         let large: Vec<u8> = (0..LARGE_RECORD_BYTES as i64)
             .step_by(8)
@@ -224,10 +225,8 @@ impl CompatibilityTest {
         let began = Instant::now();
         let cluster = loop {
             let cluster = admin.describe_cluster(false).await?;
-            let (seen, wanted) = (
-                cluster.brokers.len(),
-                self.nodes.unwrap_or(cluster.brokers.len()),
-            );
+            let seen = cluster.brokers.len();
+            let wanted = self.nodes.unwrap_or(cluster.brokers.len());
             if seen > wanted
                 || (seen < wanted && limit.is_some_and(|limit| began.elapsed() >= limit))
             {

@@ -306,8 +306,8 @@ impl Change {
         };
         let known = KnownLevels::from_session(session);
         let mut levels: BTreeMap<String, i16> = BTreeMap::new();
-        let (release_version, metadata) =
-            (options.last("release-version"), options.last("metadata"));
+        let release_version = options.last("release-version");
+        let metadata = options.last("metadata");
         if release_version.is_some() && (metadata.is_some() || options.has("feature")) {
             return Err(Failure::new(
                 "Can not specify `release-version` with other feature flags.",

@@ -362,7 +362,8 @@ fn print(
         Format::Json => {
             let known = |number: i64| (number >= 0).then_some(number);
             let row = |(partition, listed): &(TopicPartition, ListedOffset)| {
-                let (offset, timestamp) = (known(listed.offset), known(listed.timestamp));
+                let offset = known(listed.offset);
+                let timestamp = known(listed.timestamp);
                 json!({"topic": partition.topic, "partition": partition.partition, "offset": offset, "timestamp": timestamp})
             };
             print_json(session, &offsets.iter().map(row).collect::<Vec<Value>>())?;

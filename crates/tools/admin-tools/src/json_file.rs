@@ -71,10 +71,8 @@ fn jackson_error_message(text: &str) -> String {
         return NOT_JSON_MESSAGE.to_owned();
     }
     let before = &text[..start];
-    let (line, column) = (
-        before.matches('\n').count() + 1,
-        before.len() - before.rfind('\n').map_or(0, |at| at + 1) + 1,
-    );
+    let line = before.matches('\n').count() + 1;
+    let column = before.len() - before.rfind('\n').map_or(0, |at| at + 1) + 1;
     format!(
         "Unrecognized token '{word}': was expecting (JSON String, Number, Array, Object or token \
          'null', 'true' or 'false')\n at [Source: REDACTED \

@@ -254,16 +254,15 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
             "'partitions' is missing",
         )
     };
-    let (mut partitions, mut duplicates) = (BTreeSet::new(), BTreeSet::new());
+    let mut partitions = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for entry in root
         .get("partitions", &["partitions", "version"])?
         .ok_or_else(missing)?
         .items()?
     {
-        let (topic, number) = (
-            entry.field("topic", &ENTRY_KEYS)?,
-            entry.field("partition", &ENTRY_KEYS)?,
-        );
+        let topic = entry.field("topic", &ENTRY_KEYS)?;
+        let number = entry.field("partition", &ENTRY_KEYS)?;
         let partition = TopicPartition::new(topic.topic()?, number.integer("Integer")?);
         if !partitions.insert(partition.clone()) {
             duplicates.insert(partition);
@@ -329,7 +328,9 @@ async fn elect(
             admin.elect_leaders(election_type, partitions.as_deref()),
         )
         .await?;
-    let (mut succeeded, mut noop, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut succeeded = Vec::new();
+    let mut noop = Vec::new();
+    let mut failed = Vec::new();
     for (partition, result) in results {
         match result {
             Ok(()) => succeeded.push(partition),

@@ -93,7 +93,8 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let running = registered.running();
         let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
         if !unknown.is_empty() && session.compat() {
-            let (unknown, known) = (join_ids(&unknown), join_ids(&running));
+            let unknown = join_ids(&unknown);
+            let known = join_ids(&running);
             let text = format!(
                 "The given brokers do not exist from --broker-list: {unknown}. Current existent \
                  brokers: {known}"

@@ -24,7 +24,8 @@ impl Meter {
 
     /// Returns the rate in records per second, or `None` until a partition has two samples.
     pub fn per_second(&self) -> Option<f64> {
-        let ((start_ms, before), (end_ms, now)) = (self.0.front()?, self.0.back()?);
+        let (start_ms, before) = self.0.front()?;
+        let (end_ms, now) = self.0.back()?;
         let seconds = end_ms.saturating_sub(*start_ms) as f64 / 1000.0;
         let advanced: Vec<i64> = now
             .iter()

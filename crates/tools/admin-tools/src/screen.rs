@@ -320,7 +320,8 @@ mod tests {
             .stderr(inside());
         let mut child = command.spawn().unwrap();
         drop(command);
-        let (mut outside, mut shown) = (File::from(outside), Vec::new());
+        let mut outside = File::from(outside);
+        let mut shown = Vec::new();
         // Linux reports EOF on a pseudo-terminal as an error.
         let _ = outside.read_to_end(&mut shown);
         let shown = String::from_utf8_lossy(&shown);

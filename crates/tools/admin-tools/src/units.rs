@@ -121,10 +121,8 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
         .iter()
         .find(|(prefix, _)| suffix == format!("{prefix}b"))
     {
-        let (decimal, binary) = (
-            count.saturating_mul(1000_i64.pow(*power)),
-            count.saturating_mul(1024_i64.pow(*power)),
-        );
+        let decimal = count.saturating_mul(1000_i64.pow(*power));
+        let binary = count.saturating_mul(1024_i64.pow(*power));
         let failure = Failure::new(format!("{name}={value} can mean {decimal} or {binary}"));
         return Err(failure.advise(format!(
             "write the number, or {digits}{prefix} for {binary}"

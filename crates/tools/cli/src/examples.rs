@@ -8,7 +8,8 @@ use crate::output::wrap_words;
 
 /// Wraps the text to `width` columns, without splitting words.
 pub fn wrap_examples(text: &str, width: usize) -> String {
-    let (mut lines, mut is_in_list) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut is_in_list = false;
     for line in text.replace("\\\n", "").lines() {
         if !line.starts_with("  ") {
             is_in_list = line == "Commands:";

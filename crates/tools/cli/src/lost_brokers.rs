@@ -158,8 +158,9 @@ mod tests {
                 .map(|server| ((*server).to_owned(), "connection refused".to_owned()))
                 .collect()
         };
-        let (none, a, b): (LostBrokers, LostBrokers, LostBrokers) =
-            (lost(&[]), lost(&["a:1"]), lost(&["b:2"]));
+        let none: LostBrokers = lost(&[]);
+        let a: LostBrokers = lost(&["a:1"]);
+        let b: LostBrokers = lost(&["b:2"]);
         assert_eq!(
             notices(&none, &a, |_| true),
             ["lost a:1: connection refused; trying again"]

@@ -26,7 +26,8 @@ pub(crate) struct NoticeLayer;
 
 impl<S: Subscriber> Layer<S> for NoticeLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let (mut message, mut kind) = (String::new(), String::new());
+        let mut message = String::new();
+        let mut kind = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
             "kind" => kind = format!("{value:?}"),
             _ => message = format!("{value:?}"),

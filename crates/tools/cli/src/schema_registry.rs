@@ -300,7 +300,8 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
 /// Merges property layers, later ones winning. Also returns whether credentials were dropped
 /// because a later layer names another registry.
 fn merge(layers: Vec<Properties>) -> (Properties, bool) {
-    let (mut merged, mut is_withheld) = (Properties::new(), false);
+    let mut merged = Properties::new();
+    let mut is_withheld = false;
     for layer in layers {
         let own = urls(&merged);
         if !own.is_empty()
@@ -381,7 +382,8 @@ fn choose(
     }
     let given = serdes::registry_properties(given)?;
     let mut properties = serdes::registry_properties(profile.properties.clone())?;
-    let (name, own) = (profile.name, urls(&properties));
+    let name = profile.name;
+    let own = urls(&properties);
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
     if !urls(&given).iter().all(is_own) {
         if !is_typed && profile.by == ChosenBy::Variable {

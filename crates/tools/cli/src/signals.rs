@@ -135,7 +135,8 @@ impl PollCounter {
 
     /// Waits until a single poll has lasted through all [`STUCK_CHECKS`].
     async fn wait_until_stuck(&self, interval: Duration) {
-        let (mut turn, mut looks) = (0, 0);
+        let mut turn = 0;
+        let mut looks = 0;
         while looks < STUCK_CHECKS {
             tokio::time::sleep(interval).await;
             let now = self.0.load(Ordering::Relaxed);
@@ -158,7 +159,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn future_that_never_yields_is_stuck() {
         let turns = Arc::new(PollCounter::default());
-        let (watched, (sender, stuck)) = (Arc::clone(&turns), std::sync::mpsc::channel());
+        let watched = Arc::clone(&turns);
+        let (sender, stuck) = std::sync::mpsc::channel();
         tokio::spawn(async move {
             watched.wait_until_stuck(INTERVAL).await;
             sender.send(())

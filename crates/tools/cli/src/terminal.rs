@@ -70,7 +70,8 @@ impl<W: Write> EscapingWriter<W> {
 
 impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let (mut start, mut is_own) = (0, false);
+        let mut start = 0;
+        let mut is_own = false;
         if let Some(mark) = TRUST_MARKER.get() {
             for at in memmem::find_iter(bytes, mark.as_bytes()) {
                 let part = &bytes[start..at];
@@ -79,7 +80,8 @@ impl<W: Write> Write for EscapingWriter<W> {
                 } else {
                     self.write_escaped(part)
                 }?;
-                (start, is_own) = (at + mark.len(), !is_own);
+                start = at + mark.len();
+                is_own = !is_own;
             }
         }
         self.write_escaped(&bytes[start..])?;

@@ -73,7 +73,8 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
 pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
     let ms = parse_time(text, now_ms)?;
     if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
-        let (then, now) = (utc_text(ms), utc_text(now_ms));
+        let then = utc_text(ms);
+        let now = utc_text(now_ms);
         return Err(format!(
             "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass \
              every record, use {everything}"

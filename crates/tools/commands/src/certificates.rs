@@ -71,15 +71,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let validity = certificate_days(&options)?.map_or(Request::default().validity, Validity::days);
     let machine = rustix::system::uname();
     let aliases = machine.nodename().to_str().into_iter().collect();
-    let (request, revoked) = (
-        Request {
-            hosts: options.values("host"),
-            aliases,
-            users: options.values("user"),
-            validity,
-        },
-        options.values("revoke"),
-    );
+    let request = Request {
+        hosts: options.values("host"),
+        aliases,
+        users: options.values("user"),
+        validity,
+    };
+    let revoked = options.values("revoke");
     let directory = Directory::revoke_and_update(path, &revoked, &request)?;
     for gap in directory.revocation_warnings(&revoked) {
         session.warn(gap);

@@ -137,10 +137,8 @@ pub async fn plan_reset(
         ResetTo::ShiftBy(by) => ResetTarget::ShiftBy(by),
         ResetTo::Since(moment) => ResetTarget::Since(moment),
     };
-    let (notices, partitions) = (
-        StderrCapture::default(),
-        named.unwrap_or_else(|| committed.keys().cloned().collect()),
-    );
+    let notices = StderrCapture::default();
+    let partitions = named.unwrap_or_else(|| committed.keys().cloned().collect());
     let mut session = notices.session();
     let behavior = Behavior::of(&session);
     check_partitions(behavior, admin, &partitions).await?;
@@ -238,10 +236,8 @@ pub async fn check_moves(
     admin: &Admin,
     moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)],
 ) -> anyhow::Result<Vec<String>> {
-    let (registered, running) = (
-        RegisteredBrokers::fetch(admin).await?,
-        admin.list_partition_reassignments(None).await?,
-    );
+    let registered = RegisteredBrokers::fetch(admin).await?;
+    let running = admin.list_partition_reassignments(None).await?;
     let mut copies = Vec::new();
     for (
         partition,

@@ -353,7 +353,8 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
             paint(&format!("{title}:"), Tone::Strong, color)
         )?;
         for (name, about) in rows {
-            let (mut name, room) = (*name, COLUMNS.saturating_sub(width + 4));
+            let mut name = *name;
+            let room = COLUMNS.saturating_sub(width + 4);
             // Wrap only if needed, because wrapping collapses the alignment spaces.
             for line in if about.len() <= room {
                 vec![about.clone()]

@@ -143,7 +143,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Ok(Exit::SUCCESS);
     };
     let mut words = options.stray().iter().map(String::as_str);
-    let (action, name) = (words.next().unwrap_or("list"), words.next());
+    let action = words.next().unwrap_or("list");
+    let name = words.next();
     if let Some(extra) = words.next() {
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }

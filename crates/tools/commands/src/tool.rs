@@ -246,7 +246,8 @@ mod tests {
                     .unwrap(),
             };
             for flag in flags.split(' ') {
-                let (shortest, long) = (flag.find('[').unwrap(), flag.replace(['[', ']'], ""));
+                let shortest = flag.find('[').unwrap();
+                let long = flag.replace(['[', ']'], "");
                 // Provoke a missing or unexpected value error, which names the resolved flag.
                 let is_bare = command.get_arguments().any(|arg| {
                     arg.get_long() == Some(long.as_str()) && !arg.get_action().takes_values()

@@ -36,7 +36,8 @@ impl Latencies {
 
     pub(crate) fn clear(&mut self) {
         self.histogram.reset();
-        (self.sum_us, self.max_us) = (0, 0);
+        self.sum_us = 0;
+        self.max_us = 0;
     }
 
     /// Returns the mean in milliseconds, or NaN if there are no records.

@@ -109,7 +109,8 @@ impl DecodedParts {
             .decoding
             .as_mut()
             .is_none_or(|decoding| decoding.decode(&record));
-        (self.shown, self.misfit) = (*self.schema_decoded_view(record).shown, None);
+        self.shown = *self.schema_decoded_view(record).shown;
+        self.misfit = None;
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let text = &mut self.texts[at];
             text.clear();
@@ -255,7 +256,8 @@ impl RecordInspector {
         let Some((schema, name)) = message else {
             return Ok(());
         };
-        let (message, bare_values) = (Some(name.to_owned()), self.query.is_some());
+        let message = Some(name.to_owned());
+        let bare_values = self.query.is_some();
         let options = CodecOptions {
             plain_json: true,
             bare_values,
@@ -349,7 +351,8 @@ impl RecordInspector {
 
     /// Returns whether the record matches. Always false after a [`RecordInspector::failure`].
     pub fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
-        let (stored, record) = (record, self.parts.view(record));
+        let stored = record;
+        let record = self.parts.view(record);
         if let Some((key, typed)) = &mut self.key {
             return key.matches(&stored.into(), &record)
                 || record

@@ -121,7 +121,8 @@ fn render_text(text: &str, kind: TokenKind, layout: Layout, each: &mut dyn FnMut
 fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     let has_lines =
         |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
-    let (mut tokens, mut depth) = (Tokens::new(text), 0);
+    let mut tokens = Tokens::new(text);
+    let mut depth = 0;
     while let Some(token) = tokens.next() {
         match token.as_bytes()[0] {
             b'{' | b'[' if matches!(tokens.peek(), Some(b'}' | b']')) => {

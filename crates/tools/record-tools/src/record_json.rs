@@ -227,7 +227,8 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
 pub(crate) fn write_unsent(out: &mut Vec<u8>, record: &ProducerRecord<'_>) {
     out.extend_from_slice(b"{\"topic\":");
     write_text(out, record.topic);
-    let (partition, timestamp) = (Value::from(record.partition), Value::from(record.timestamp));
+    let partition = Value::from(record.partition);
+    let timestamp = Value::from(record.timestamp);
     append(
         out,
         format_args!(",\"partition\":{partition},\"timestamp\":{timestamp}"),
@@ -578,7 +579,8 @@ impl LineContext {
     }
 
     fn header(self, name: &str, header: Value) -> Result<RecordHeader, RecordJsonError> {
-        let (mut key, mut value) = (None, None);
+        let mut key = None;
+        let mut value = None;
         for (field, content) in self.object(name, header)? {
             let part = format!("{name}.{field}");
             match field.as_str() {
@@ -622,7 +624,8 @@ mod tests {
     /// Checks that the fast path accepts `line` and agrees with `read` on one-byte mutations.
     fn check_fast_path(line: &[u8], expected: &ParsedRecord) {
         let fast = |line: &[u8]| {
-            let (mut parser, mut headers) = (exported::Parser::default(), Vec::new());
+            let mut parser = exported::Parser::default();
+            let mut headers = Vec::new();
             let record = parser.parse(line, &mut headers)?;
             let [key, value] =
                 [record.key, record.value].map(|bytes| bytes.map(Bytes::copy_from_slice));

@@ -100,10 +100,8 @@ async fn the_last_raw_sasl_token_gets_no_reply() {
     let realm = Realm::new();
     let node = realm.serve(BROKER_OPTIONS, "");
     let (initiator, token) = start(&realm, "alice").await;
-    let (mut connection, mut context) = (
-        Connection::open(node.address("SASL_PLAINTEXT")),
-        initiator.finish(None).expect("a context"),
-    );
+    let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
+    let mut context = initiator.finish(None).expect("a context");
     handshake(&mut connection, "GSSAPI", 0);
     connection.write(&length_prefixed(&token));
     context

@@ -174,10 +174,8 @@ async fn an_error_names_the_object_and_the_next_step_but_no_secret() {
 
 #[tokio::test]
 async fn a_body_has_a_checksum_and_a_length() {
-    let (sha256, md5) = (
-        "x-amz-content-sha256: ba7816bf8f01cfea414140de5dae2223",
-        "content-md5: kAFQmDzST7DWlj99KOF/cg==",
-    );
+    let sha256 = "x-amz-content-sha256: ba7816bf8f01cfea414140de5dae2223";
+    let md5 = "content-md5: kAFQmDzST7DWlj99KOF/cg==";
     let legacy = format!("{S3} s3.legacy.md5.plugin.enabled=true");
     for (settings, checksum) in [
         (S3, sha256),
@@ -252,20 +250,16 @@ async fn an_upload_that_fails_or_is_dropped_is_aborted() {
 
 #[tokio::test]
 async fn requests_go_through_a_socks_proxy_with_the_bucket_in_the_host() {
-    let (direct, listener) = (
-        Mock::start(|_| response(400, "")),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
-    let (own, port) = (
-        listener.local_addr().unwrap().port(),
-        direct
-            .url
-            .rsplit(':')
-            .next()
-            .unwrap()
-            .parse::<u16>()
-            .unwrap(),
-    );
+    let direct = Mock::start(|_| response(400, ""));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let own = listener.local_addr().unwrap().port();
+    let port = direct
+        .url
+        .rsplit(':')
+        .next()
+        .unwrap()
+        .parse::<u16>()
+        .unwrap();
     let proxy = std::thread::spawn(move || {
         let mut socket = listener.accept().unwrap().0;
         let target = [

@@ -69,10 +69,8 @@ fn start_mock_cloud() -> Mock {
 /// Returns the startup error of a node with only these variables. `{}` expands to the mock.
 fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
-    let (key, issuer) = (
-        include_str!("../../../golden/aiven/private.pem"),
-        format!("{}/google", mock.url),
-    );
+    let key = include_str!("../../../golden/aiven/private.pem");
+    let issuer = format!("{}/google", mock.url);
     let account = json!({"type": "service_account", "client_email": "a", "private_key": key, "token_uri": issuer});
     let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "b", "refresh_token": "proof", "token_uri": issuer});
     for (name, text) in [
@@ -179,10 +177,8 @@ fn standard_environment_variables_provide_credentials() {
 #[tokio::test]
 async fn instance_credentials_are_cached_until_due_for_refresh() {
     let class = "aws.credentials.provider.class=software.amazon.awssdk.auth.credentials.InstanceProfileCredentialsProvider";
-    let (settings, mock) = (
-        format!("url=s3://b s3.endpoint.url={{}} credentials.endpoint={{}} {class}"),
-        start_mock_cloud(),
-    );
+    let settings = format!("url=s3://b s3.endpoint.url={{}} credentials.endpoint={{}} {class}");
+    let mock = start_mock_cloud();
     let twice = async |bucket: Bucket| {
         [bucket.check().await, bucket.check().await]
             .map(|result| result.err().map(|error| error.kind()))
@@ -219,10 +215,8 @@ async fn instance_credentials_are_cached_until_due_for_refresh() {
 
 #[tokio::test]
 async fn the_credentials_file_is_reloaded() {
-    let (file, mock) = (
-        tempfile::NamedTempFile::new().unwrap(),
-        Mock::start(|_| response(200, EMPTY_LIST)),
-    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mock = Mock::start(|_| response(200, EMPTY_LIST));
     let bucket = mock.bucket(&format!(
         "url=s3://b s3.endpoint.url={{}} aws.credentials.file={}",
         file.path().display()

@@ -62,7 +62,8 @@ impl Mock {
 }
 
 pub(super) fn read_request(socket: &TcpStream) -> Option<String> {
-    let (mut reader, mut head) = (BufReader::new(socket), String::new());
+    let mut reader = BufReader::new(socket);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         reader
             .read_line(&mut head)

@@ -88,14 +88,13 @@ async fn tls_bucket(mock: &Mock) -> Bucket {
     ];
     let server =
         Arc::new(ServerTls::new(&Settings::from_iter(keys), SecurityProtocol::Ssl).unwrap());
-    let (listener, behind) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        mock.url.replace("http://", ""),
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let behind = mock.url.replace("http://", "");
     let url = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let (server, behind) = (Arc::clone(&server), behind.clone());
+            let server = Arc::clone(&server);
+            let behind = behind.clone();
             tokio::spawn(async move {
                 let mut socket = TlsStream::accept(socket, &server).await.ok()?;
                 tokio::io::copy_bidirectional(
@@ -127,10 +126,14 @@ async fn upload_two_parts(bucket: &Bucket, key: &str) -> Result<u64, Error> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_share_four_part_slots_and_each_is_guaranteed_one() {
-    let (mock, part) = (store(|_| String::new()), Bytes::from(vec![0; 8 << 20]));
-    let (bucket, taken) = (mock.bucket(S3), Arc::new(AtomicUsize::new(0)));
+    let mock = store(|_| String::new());
+    let part = Bytes::from(vec![0; 8 << 20]);
+    let bucket = mock.bucket(S3);
+    let taken = Arc::new(AtomicUsize::new(0));
     for (key, parts) in [("first", 4), ("second", 1)] {
-        let (mut upload, part, taken) = (bucket.upload(key), part.clone(), Arc::clone(&taken));
+        let mut upload = bucket.upload(key);
+        let part = part.clone();
+        let taken = Arc::clone(&taken);
         tokio::spawn(async move {
             for _ in 0..8 {
                 upload.write(part.clone()).await.unwrap();

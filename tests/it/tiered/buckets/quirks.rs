@@ -11,12 +11,11 @@ use super::mock::{EMPTY_LIST, Mock, S3, error_response, open, response};
 
 /// Starts an S3 server whose ETags are the objects' contents.
 fn server_with(quirks: &'static str) -> Mock {
-    let (mut objects, mut was_busy) = (BTreeMap::<String, Vec<(String, Instant)>>::new(), false);
+    let mut objects = BTreeMap::<String, Vec<(String, Instant)>>::new();
+    let mut was_busy = false;
     Mock::start(move |request| {
-        let (has, key) = (
-            |quirk: &str| quirks.contains(quirk),
-            request.split(' ').nth(1).unwrap(),
-        );
+        let has = |quirk: &str| quirks.contains(quirk);
+        let key = request.split(' ').nth(1).unwrap();
         let versions = objects.entry(key.to_owned()).or_default();
         let tagged = |body: &str, etag: &str| {
             response(200, body).replace("etag: \"1\"", &format!("{etag}\"{body}\""))
@@ -32,7 +31,8 @@ fn server_with(quirks: &'static str) -> Mock {
                 None => error_response(404, "NoSuchKey"),
             };
         }
-        let (current, if_absent) = (versions.last(), request.contains("if-none-match"));
+        let current = versions.last();
+        let if_absent = request.contains("if-none-match");
         let if_match = request
             .lines()
             .find_map(|line| line.strip_prefix("if-match: "));
@@ -131,10 +131,8 @@ async fn a_transfer_that_progresses_may_take_longer_than_the_timeout() {
         ),
     );
     std::thread::spawn(move || {
-        let (mut socket, answer) = (
-            BufReader::new(listener.accept().unwrap().0),
-            response(200, &" ".repeat(STEPS)),
-        );
+        let mut socket = BufReader::new(listener.accept().unwrap().0);
+        let answer = response(200, &" ".repeat(STEPS));
         let steps = || (0..STEPS).inspect(|_| std::thread::sleep(Duration::from_millis(50)));
         while socket.skip_until(b'\n').unwrap() > 2 {}
         steps().for_each(|_| socket.read_exact(&mut [0; STEP_BYTES]).unwrap());

@@ -77,7 +77,8 @@ async fn all_stores_behave_alike() {
             ErrorKind::Conflict
         );
 
-        let (large, mut upload) = (Bytes::from("1234567".repeat(1_300_000)), bucket.upload("u"));
+        let large = Bytes::from("1234567".repeat(1_300_000));
+        let mut upload = bucket.upload("u");
         upload.write(large.slice(..1000)).await.unwrap();
         upload.write(large.slice(1000..)).await.unwrap();
         assert_eq!(bucket.get("u", 10).await.unwrap(), "");
@@ -97,7 +98,8 @@ async fn all_stores_behave_alike() {
 #[tokio::test]
 async fn a_directory_that_is_gone_or_not_mounted_is_not_empty() {
     let (dir, bucket) = directory().await;
-    let (root, mut upload) = (dir.path().join("store"), bucket.upload("t/b"));
+    let root = dir.path().join("store");
+    let mut upload = bucket.upload("t/b");
     upload.write("1".into()).await.unwrap();
     std::fs::rename(&root, dir.path().join("away")).unwrap();
     assert_eq!(
@@ -137,10 +139,8 @@ async fn a_directory_of_another_program_stays_a_store_without_its_last_object() 
 #[tokio::test]
 async fn a_write_removes_what_a_crash_has_left_but_no_running_upload() {
     let (dir, bucket) = directory().await;
-    let (left, mut running) = (
-        dir.path().join("store/.ottla-store/1.tmp"),
-        bucket.upload("a"),
-    );
+    let left = dir.path().join("store/.ottla-store/1.tmp");
+    let mut running = bucket.upload("a");
     running.write("1".into()).await.unwrap();
     std::fs::File::create(&left)
         .unwrap()
@@ -187,7 +187,8 @@ async fn the_probe_distinguishes_ignored_conditional_writes_from_an_outage() {
 
 #[tokio::test]
 async fn the_probe_outlasts_a_stray_conflict_and_removes_old_probes() {
-    let (memory, mut first) = (Memory::new(), Some(Fault::Fail(ErrorKind::Conflict)));
+    let memory = Memory::new();
+    let mut first = Some(Fault::Fail(ErrorKind::Conflict));
     for (key, at_ms) in [
         (".ottla-probe-left", 0),
         ("other", 0),

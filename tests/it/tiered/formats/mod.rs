@@ -64,7 +64,8 @@ impl Partition {
         for (epoch, events) in (0_i32..).zip(events.split('/')) {
             log.epochs.push((epoch, log.batches.len() as i64));
             for event in events.bytes() {
-                let (offset, producer_id) = (log.batches.len() as i64, i64::from(event & 3));
+                let offset = log.batches.len() as i64;
+                let producer_id = i64::from(event & 3);
                 let is_marker = b"AB12".contains(&event);
                 let mut batch = BatchBuilder::new(Compression::None)
                     .base_offset(offset)
@@ -122,10 +123,8 @@ impl Partition {
     /// Returns these offsets as a segment with a new id. The upload builds its two indexes.
     fn segment(&self, offsets: Range<i64>) -> (SegmentMetadata, SegmentData) {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1000);
-        let (bytes, mut file) = (
-            self.bytes(offsets.clone()),
-            tempfile::tempfile().expect("a file"),
-        );
+        let bytes = self.bytes(offsets.clone());
+        let mut file = tempfile::tempfile().expect("a file");
         file.write_all(&bytes).expect("written");
         let epochs: Vec<(i32, i64)> = self
             .epochs

@@ -167,7 +167,8 @@ async fn our_objects_match_aivens_except_for_our_extra_fields() {
 
 #[tokio::test]
 async fn custom_metadata_finds_a_segment_after_the_prefix_has_changed() {
-    let (memory, log) = (Memory::new(), Partition::new("..."));
+    let memory = Memory::new();
+    let log = Partition::new("...");
     let segment = log
         .upload(
             &open(
@@ -230,7 +231,8 @@ async fn orphan_cleanup_keeps_segments_under_a_longer_prefix() {
 
 #[tokio::test]
 async fn a_corrupt_response_is_detected_and_not_cached() {
-    let (memory, log) = (Memory::new(), Partition::new(&".".repeat(100)));
+    let memory = Memory::new();
+    let log = Partition::new(&".".repeat(100));
     let segment = log.upload(&open(&memory, ""), 0..100).await;
     for suffix in ["manifest", "indexes", "log"] {
         for fault in [
@@ -259,8 +261,10 @@ async fn a_corrupt_response_is_detected_and_not_cached() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
-    let (memory, log) = (Memory::new(), Partition::new("......."));
-    let (storage, size) = (open(&memory, ""), log.batches[0].len());
+    let memory = Memory::new();
+    let log = Partition::new(".......");
+    let storage = open(&memory, "");
+    let size = log.batches[0].len();
     let (segment, mut data) = log.segment(3..7);
     data.offset_index = [1, size as u32, 3, 3 * size as u32]
         .into_iter()
@@ -277,7 +281,8 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
         let sound = memory.objects()[&key].clone();
         // The CRC covers everything from byte 21, so flipping one bit per byte is enough there.
         for bit in 0..if byte % size < 21 { 8 } else { 1 } {
-            let (storage, mut flipped) = (open(&memory, ""), sound.to_vec());
+            let storage = open(&memory, "");
+            let mut flipped = sound.to_vec();
             flipped[byte] ^= 1_u8 << bit;
             memory.insert(&key, Bytes::from(flipped));
             let read = storage.read(&segment, 5, 7, 1, true).await;
@@ -298,7 +303,8 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
 
 #[tokio::test]
 async fn aivens_transaction_index_is_trusted_only_if_two_reads_agree() {
-    let (memory, log) = (Memory::new(), Partition::new("aA"));
+    let memory = Memory::new();
+    let log = Partition::new("aA");
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..2).await;
     convert_to_aiven_manifests(&storage).await;
@@ -313,7 +319,8 @@ async fn aivens_transaction_index_is_trusted_only_if_two_reads_agree() {
 
 #[tokio::test]
 async fn a_lost_transaction_index_is_not_taken_for_an_empty_one() {
-    let (memory, log) = (Memory::new(), Partition::new("aAa1"));
+    let memory = Memory::new();
+    let log = Partition::new("aAa1");
     let storage =
         RemoteStorage::with_bucket(memory.bucket(), Layout::LocalTieredStorage, &settings(""))
             .unwrap();
@@ -342,7 +349,8 @@ async fn a_lost_transaction_index_is_not_taken_for_an_empty_one() {
 
 #[tokio::test]
 async fn damage_on_the_disk_does_not_reach_the_bucket() {
-    let (memory, log) = (Memory::new(), Partition::new("#aA."));
+    let memory = Memory::new();
+    let log = Partition::new("#aA.");
     let with_last = |change: fn(&mut Vec<u8>)| {
         let (mut log, mut last) = (log.clone(), log.batches[3].to_vec());
         change(&mut last);
@@ -368,7 +376,8 @@ async fn damage_on_the_disk_does_not_reach_the_bucket() {
         assert!(memory.objects().is_empty());
     }
     // An inconsistent index is rebuilt instead of failing the upload.
-    let (storage, (segment, mut data)) = (open(&memory, ""), log.segment(0..4));
+    let storage = open(&memory, "");
+    let (segment, mut data) = log.segment(0..4);
     data.offset_index = Bytes::from_static(&[0, 0, 0, 1, 0, 0, 0, 9]);
     data.time_index = Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 3]);
     storage.upload(&segment, data).await.unwrap();
@@ -388,7 +397,8 @@ async fn damage_on_the_disk_does_not_reach_the_bucket() {
 async fn an_upload_fails_unless_the_store_has_all_of_it() {
     for suffix in ["log", "indexes", "manifest"] {
         for fault in [Fault::CutShort, Fault::Ignore, Fault::LoseAnswer] {
-            let (memory, (segment, data)) = (Memory::new(), Partition::new("...").segment(0..3));
+            let memory = Memory::new();
+            let (segment, data) = Partition::new("...").segment(0..3);
             let storage = open(&memory, "");
             fail(&memory, Operation::Put, suffix, fault);
             assert!(
@@ -413,10 +423,8 @@ async fn an_upload_fails_unless_the_store_has_all_of_it() {
 #[tokio::test]
 async fn a_manifest_knows_the_aborts_in_later_segments_and_stays_small() {
     for count in [1_usize, 3000] {
-        let (memory, log) = (
-            Memory::new(),
-            Partition::new(&format!("b{}BaA", "aA".repeat(count))),
-        );
+        let memory = Memory::new();
+        let log = Partition::new(&format!("b{}BaA", "aA".repeat(count)));
         let storage = open(&memory, "");
         let segment = log.upload(&storage, 0..1 + 2 * count as i64).await;
         assert_eq!(
@@ -434,7 +442,8 @@ async fn a_manifest_knows_the_aborts_in_later_segments_and_stays_small() {
 
 #[tokio::test]
 async fn readers_share_each_download() {
-    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(10)));
+    let memory = Memory::new();
+    let log = Partition::new(&"#".repeat(10));
     let storage = open(&memory, "chunk.size=1048576");
     let segment = log.upload(&storage, 0..10).await;
     let before = memory.requests(Operation::Get);
@@ -458,7 +467,8 @@ async fn readers_share_each_download() {
     .await;
     let mut readers = tokio::task::JoinSet::new();
     for _ in 0..50 {
-        let (storage, segment) = (storage.clone(), segment.clone());
+        let storage = storage.clone();
+        let segment = segment.clone();
         readers.spawn(async move {
             storage
                 .read(&segment, 5, 10, 1, true)
@@ -480,7 +490,8 @@ async fn readers_share_each_download() {
 
 #[tokio::test]
 async fn a_read_requests_its_chunks_concurrently() {
-    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(20)));
+    let memory = Memory::new();
+    let log = Partition::new(&"#".repeat(20));
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..20).await;
     fail(
@@ -504,9 +515,11 @@ async fn a_read_requests_its_chunks_concurrently() {
 
 #[tokio::test]
 async fn reading_ahead_grows_with_what_was_read_up_to_its_limit() {
-    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(40)));
+    let memory = Memory::new();
+    let log = Partition::new(&"#".repeat(40));
     let storage = open(&memory, "fetch.chunk.cache.prefetch.max.size=4194304");
-    let (segment, mut chunks) = (log.upload(&storage, 0..40).await, Vec::new());
+    let segment = log.upload(&storage, 0..40).await;
+    let mut chunks = Vec::new();
     storage.index(&segment, IndexType::Offset).await.unwrap();
     for offset in 0..12 {
         storage.read(&segment, offset, 40, 1, true).await.unwrap();
@@ -518,7 +531,8 @@ async fn reading_ahead_grows_with_what_was_read_up_to_its_limit() {
 
 #[tokio::test]
 async fn the_cache_keeps_its_budget_however_small() {
-    let (memory, log) = (Memory::new(), Partition::new(&"#".repeat(20)));
+    let memory = Memory::new();
+    let log = Partition::new(&"#".repeat(20));
     let segment = log.upload(&open(&memory, "chunk.size=65536"), 0..20).await;
     for budget in [4096_u64, 2 << 20] {
         let storage = open(&memory, &format!("fetch.chunk.cache.size={budget}"));
@@ -539,7 +553,8 @@ async fn the_cache_keeps_its_budget_however_small() {
 
 #[tokio::test]
 async fn an_uncached_read_notices_damage_that_the_cache_hides() {
-    let (memory, log) = (Memory::new(), Partition::new("...."));
+    let memory = Memory::new();
+    let log = Partition::new("....");
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..4).await;
     assert!(

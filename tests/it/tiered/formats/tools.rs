@@ -93,10 +93,8 @@ fn the_plug_ins_own_objects_are_read_and_checked() {
         .collect::<Vec<_>>()
         .concat();
     for name in ["plain", "compressed", "encrypted", "compressed-encrypted"] {
-        let (dir, keys) = (
-            format!("{GOLDEN}/{name}"),
-            format!("--remote-config {}", file.path().display()),
-        );
+        let dir = format!("{GOLDEN}/{name}");
+        let keys = format!("--remote-config {}", file.path().display());
         ottla(&dir, &format!("consume orders {keys}")).prints(&all);
         ottla(&dir, &format!("check {keys}")).prints(
             "orders-0 (topic id z7Z-BUTcSwS8aWN723hcPg): offsets 0 to 19\n1 partition, 1 segment: \
@@ -188,10 +186,8 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 
 #[tokio::test]
 async fn the_tail_option_prints_the_end_of_the_last_leaders_log() {
-    let (log, segments) = (
-        Partition::new(&format!("-{}", ".".repeat(39))),
-        Vec::from_iter((0..40).map(|offset| offset..offset + 1)),
-    );
+    let log = Partition::new(&format!("-{}", ".".repeat(39)));
+    let segments = Vec::from_iter((0..40).map(|offset| offset..offset + 1));
     let (dir, storage) = bucket(Layout::Aiven, &log, &segments).await;
     consume(&dir, "--tail 1 --key=-")
         .prints("0-")

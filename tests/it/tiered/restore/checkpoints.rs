@@ -55,11 +55,9 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
         ("remote.backup.enable", "true"),
         ("remote.backup.interval.ms", "100"),
     ]);
-    let (mut broker, store, runtime) = (
-        node.connect(),
-        Store::new(storage(&node)),
-        Clients::new(String::new()).runtime,
-    );
+    let mut broker = node.connect();
+    let store = Store::new(storage(&node));
+    let runtime = Clients::new(String::new()).runtime;
     broker.create_topic_with("state", PARTITIONS, &[("cleanup.policy", "compact")]);
     let objects = [1, 2, 3].map(|end| {
         (0..PARTITIONS).for_each(|partition| {
@@ -90,10 +88,8 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
 #[ignore = "slow"]
 fn the_partitions_of_a_delete_records_request_share_an_object() {
     let node = Node::start_with_records(PARTITIONS, &[]);
-    let (clients, storage) = (
-        Clients::new(node.broker.address().to_owned()),
-        storage(&node),
-    );
+    let clients = Clients::new(node.broker.address().to_owned());
+    let storage = storage(&node);
     let requests = count_requests(&node, "log-start");
     for offset in 1..=5 {
         let offsets = (0..PARTITIONS)

@@ -30,9 +30,11 @@ async fn run_transactional_load(
 ) -> Result<(), ClientError> {
     for round in 0..2_000 {
         producer.begin_transaction()?;
-        let (commits, mut written) = (round % 3 != 0, Vec::new());
+        let commits = round % 3 != 0;
+        let mut written = Vec::new();
         for at in 0..8 {
-            let (topic, number) = (LOAD_TOPICS[at as usize % 3], first + round * 8 + at);
+            let topic = LOAD_TOPICS[at as usize % 3];
+            let number = first + round * 8 + at;
             written.push((topic, send(&producer, topic, number).await?, number));
         }
         for (topic, offset, number) in written.into_iter().filter(|_| commits) {
@@ -58,11 +60,13 @@ fn records_in_range(records: &BTreeMap<i64, i64>, offsets: Range<i64>) -> BTreeM
 #[test]
 #[ignore = "slow"]
 fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
-    let (mut tiered, all) = (TieredCluster::start(3, &BACKUP), [0, 1, 2, 3]);
+    let mut tiered = TieredCluster::start(3, &BACKUP);
+    let all = [0, 1, 2, 3];
     tiered.create("orders", "1:2:3", &["min.insync.replicas=2"]);
     tiered.create("payments", "2:3:1", &[]);
     tiered.create("state", "3:1:2", &COMPACTED);
-    let (clients, committed) = (Clients::new(tiered.bootstrap()), Committed::default());
+    let clients = Clients::new(tiered.bootstrap());
+    let committed = Committed::default();
     // Like Java's producer, this one keeps its producer id in the restored cluster.
     let zombie = clients.producer_with("zombie", &[("metadata.cluster.check.enable", "false")]);
     let start = |n: i64| {
@@ -172,7 +176,8 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
     );
     lose_disks(&mut tiered, &[1]);
 
-    let (cluster_id, controllers) = (new_id(), [4, 5, 6].map(|id| (id, free_address())));
+    let cluster_id = new_id();
+    let controllers = [4, 5, 6].map(|id| (id, free_address()));
     let voters = controllers
         .map(|(id, address)| format!("{id}@{address}:{}", new_id()))
         .join(",");
@@ -180,7 +185,8 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         .map(|(_, address)| address.to_string())
         .join(",");
     let starting = controllers.map(|(id, address)| {
-        let (file, data) = (tiered.properties(id), tiered.data(id));
+        let file = tiered.properties(id);
+        let data = tiered.data(id);
         std::fs::copy(tiered.properties(1), &file).expect("copied");
         let own = format!(
             "node.id={id} log.dirs={0}/a,{0}/b metadata.log.dir={0}/metadata \
@@ -215,10 +221,8 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
     tiered.produce("t", 0..125);
     await_backup(&tiered, "", |it| reported_range(it, "t").end == 120);
     tiered.take(1).kill();
-    let (before, data) = (
-        content(&tiered.store()),
-        tiered.data(9).display().to_string(),
-    );
+    let before = content(&tiered.store());
+    let data = tiered.data(9).display().to_string();
     expect_success(try_restore(
         &tiered,
         &format!("--data {data} --read-only --keep-expired"),

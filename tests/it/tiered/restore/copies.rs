@@ -52,7 +52,8 @@ fn a_segment_that_arrives_after_a_restore_never_continues_the_partition() {
 #[test]
 #[ignore = "slow"]
 fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_states() {
-    let (mut tiered, topics) = (TieredCluster::start(2, &BACKUP), ["t", "state"]);
+    let mut tiered = TieredCluster::start(2, &BACKUP);
+    let topics = ["t", "state"];
     // Only the leader rolls early, so the next leader's segment overlaps the small ones.
     tiered.create(
         "t",
@@ -64,8 +65,9 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
         ],
     );
     tiered.create("state", "1:2", &COMPACTED);
-    let (mut written, mut ends, mut settled) =
-        ([BTreeMap::new(), BTreeMap::new()], [0, 0], Vec::new());
+    let mut written = [BTreeMap::new(), BTreeMap::new()];
+    let mut ends = [0, 0];
+    let mut settled = Vec::new();
     for (round, counts) in (0..).zip([[3, 3], [3, 70], [3, 3], [3, 3], [3, 70], [3, 70], [3, 3]]) {
         if round == 3 {
             tiered.take(1).terminate();
@@ -84,12 +86,14 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
         }
     }
     lose_disks(&mut tiered, &[0, 2]);
-    let (original, mut shortened) = (tiered.data(8), [false, false]);
+    let original = tiered.data(8);
+    let mut shortened = [false, false];
     copy_dir(&tiered.store(), &original);
     for seed in 0..10 {
         std::fs::remove_dir_all(tiered.store()).expect("removed");
         copy_dir(&original, &tiered.store());
-        let (mut random, objects) = (Random::new(seed), files(&tiered.store()));
+        let mut random = Random::new(seed);
+        let objects = files(&tiered.store());
         let first_metadata = objects
             .iter()
             .find(|path| path.to_string_lossy().contains("/metadata/"));

@@ -166,14 +166,12 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);
     let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
-    let (topics, clients) = (
-        [NewTopic {
-            name: "t".to_owned(),
-            configs,
-            ..Default::default()
-        }],
-        Clients::new(tiered.bootstrap()),
-    );
+    let topics = [NewTopic {
+        name: "t".to_owned(),
+        configs,
+        ..Default::default()
+    }];
+    let clients = Clients::new(tiered.bootstrap());
     let create = || {
         format!(
             "{:?}",

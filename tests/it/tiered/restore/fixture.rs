@@ -227,7 +227,8 @@ impl Clients {
     /// Reads partition 0's committed records, starting at `group`'s offset if given. It reads to
     /// the log end, so an open transaction would block it.
     pub(super) fn read(&self, topic: &str, group: Option<&str>) -> BTreeMap<i64, i64> {
-        let (name, mut numbers) = (TopicPartition::new(topic, 0), BTreeMap::new());
+        let name = TopicPartition::new(topic, 0);
+        let mut numbers = BTreeMap::new();
         let wanted = BTreeMap::from([(name.clone(), OffsetSpec::Latest)]);
         let ends = self.runtime.block_on(
             self.admin()
@@ -298,7 +299,8 @@ pub(super) async fn send(
     topic: &str,
     number: i64,
 ) -> Result<i64, ClientError> {
-    let (key, text) = (number.to_be_bytes(), value(number));
+    let key = number.to_be_bytes();
+    let text = value(number);
     let record = ProducerRecord {
         topic,
         partition: Some(0),

@@ -63,7 +63,8 @@ fn put(memory: &Memory, objects: &Objects) {
 }
 
 fn request() -> RestoreRequest {
-    let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
+    let cluster_id = new_id().to_string();
+    let brokers = Some([1, 2].into());
     RestoreRequest {
         cluster_id,
         of_cluster: None,
@@ -100,7 +101,8 @@ async fn install(store: &Store, mut plan: RestorePlan, is_copy: bool) -> i64 {
 
 #[test]
 fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
-    let ([first, second], memory) = (two_buckets(), Memory::new());
+    let [first, second] = two_buckets();
+    let memory = Memory::new();
     let store = Store::new(
         RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new())
             .expect("a store"),
@@ -109,7 +111,9 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
         // Switch the bucket's contents before the nth request of a dry run, for every n.
         for at in 0.. {
             put(&memory, &first);
-            let (mut requests, changing, second) = (0.., memory.clone(), second.clone());
+            let mut requests = 0..;
+            let changing = memory.clone();
+            let second = second.clone();
             memory.set_faults(move |_, _| {
                 if requests.next() == Some(at) {
                     put(&changing, &second);

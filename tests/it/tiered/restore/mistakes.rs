@@ -22,15 +22,11 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
     let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
     tiered.take(1).kill();
-    let (before, id, node) = (
-        content(tiered.dir.path()),
-        new_id(),
-        format!("--config {}", tiered.properties(1)),
-    );
-    let (old_id, elsewhere) = (
-        report["oldClusterId"].as_str().expect("an id"),
-        tiered.data(7).display().to_string(),
-    );
+    let before = content(tiered.dir.path());
+    let id = new_id();
+    let node = format!("--config {}", tiered.properties(1));
+    let old_id = report["oldClusterId"].as_str().expect("an id");
+    let elsewhere = tiered.data(7).display().to_string();
     for (options, reason) in [
         (format!("--yes {node} --cluster-id {id}"), "is not empty"),
         (
@@ -116,7 +112,8 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     tiered.take(1).kill();
 
     // The empty cluster even has the same id, as with an image that formats at each start.
-    let (before, aside) = (content(&tiered.store()), tiered.data(8));
+    let before = content(&tiered.store());
+    let aside = tiered.data(8);
     std::fs::rename(tiered.data(1), &aside).expect("moved");
     let old_id = restore(&tiered, "--dry-run")["oldClusterId"]
         .as_str()

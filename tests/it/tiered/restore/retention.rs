@@ -89,7 +89,8 @@ fn start(options: &str) -> Broker {
 
 /// Restores a cluster from its own copy of the bucket.
 fn restore_copy(tiered: &TieredCluster, dir: &Path, options: &str) -> Output {
-    let (store, data) = (dir.join("store"), dir.join("data"));
+    let store = dir.join("store");
+    let data = dir.join("data");
     copy_dir(&tiered.store(), &store);
     ottla(&format!(
         "restore --from {} --data {} --yes --output json {options}",
@@ -171,10 +172,8 @@ fn each_broker_needs_the_longest_retention_of_the_old_ones() {
     fill(&tiered, "1");
     lose_disks(&mut tiered, &[0, 1, 2]);
 
-    let (before, config) = (
-        content(&tiered.store()),
-        format!("--config {}", tiered.properties(2)),
-    );
+    let before = content(&tiered.store());
+    let config = format!("--config {}", tiered.properties(2));
     let advice = "set log.retention.ms=-1 in that file";
     let dry = try_restore(&tiered, &format!("{config} --dry-run"));
     assert!(

@@ -144,10 +144,8 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     await_backup(&tiered, &config, |it| it["partitions"][0].is_object());
     lose_disks(&mut tiered, &[1]);
     restore(&tiered, &format!("{config} --cluster-id {}", new_id()));
-    let (before, with_keys) = (
-        content(&tiered.store()),
-        std::fs::read_to_string(tiered.properties(1)).expect("read"),
-    );
+    let before = content(&tiered.store());
+    let with_keys = std::fs::read_to_string(tiered.properties(1)).expect("read");
     let without_keys = Vec::from_iter(
         with_keys
             .lines()

@@ -25,11 +25,9 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         ))
         .expect("connects");
     let write = |topic: &str, minute: i64, key: &str, value: Option<&str>| {
-        let (key, value, timestamp) = (
-            Some(key.as_bytes()),
-            value.map(str::as_bytes),
-            Some(1_700_000_000_000 + minute * 60_000),
-        );
+        let key = Some(key.as_bytes());
+        let value = value.map(str::as_bytes);
+        let timestamp = Some(1_700_000_000_000 + minute * 60_000);
         let record = ProducerRecord {
             topic,
             key,

@@ -11,8 +11,10 @@ use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_extended_or_resumed_and_never_lost() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
-    let (path, partial) = (dir.path().join("f"), dir.path().join("f.partial"));
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("f");
+    let partial = dir.path().join("f.partial");
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
@@ -122,7 +124,8 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_says_which_records_it_does_not_bring() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);

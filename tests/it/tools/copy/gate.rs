@@ -44,10 +44,8 @@ impl Gate {
     }
 
     pub(super) fn start_with(options: &[&str]) -> Gate {
-        let (listener, own) = (
-            TcpListener::bind("127.0.0.1:0").expect("a port"),
-            free_address(),
-        );
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let own = free_address();
         let advertised = format!(
             "advertised.listeners=PLAINTEXT://{}",
             listener.local_addr().expect("bound")
@@ -63,11 +61,13 @@ impl Gate {
             .args(options),
         );
         broker.address = own;
-        let (passing, (holds, held)) = (Arc::new(AtomicI64::new(-1)), channel());
+        let passing = Arc::new(AtomicI64::new(-1));
+        let (holds, held) = channel();
         let counter = Arc::clone(&passing);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (passing, holds) = (Arc::clone(&counter), holds.clone());
+                let passing = Arc::clone(&counter);
+                let holds = holds.clone();
                 std::thread::spawn(move || {
                     let _ = forward(&client, own, &passing, &holds);
                     client.shutdown(Shutdown::Both)
@@ -100,7 +100,8 @@ fn forward(
 ) -> io::Result<()> {
     let mut upstream = TcpStream::connect(broker)?;
     client.set_nodelay(true).and(upstream.set_nodelay(true))?;
-    let (mut responses, mut to_client) = (upstream.try_clone()?, client.try_clone()?);
+    let mut responses = upstream.try_clone()?;
+    let mut to_client = client.try_clone()?;
     std::thread::spawn(move || io::copy(&mut responses, &mut to_client));
     loop {
         let mut size = [0; 4];

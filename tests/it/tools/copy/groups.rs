@@ -11,14 +11,12 @@ use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_copied_from_one_group_to_another() {
-    let (broker, dir) = (
-        Broker::start_with(&[
-            "--ephemeral",
-            "--override",
-            "group.initial.rebalance.delay.ms=0",
-        ]),
-        tempfile::tempdir().unwrap(),
-    );
+    let broker = Broker::start_with(&[
+        "--ephemeral",
+        "--override",
+        "group.initial.rebalance.delay.ms=0",
+    ]);
+    let dir = tempfile::tempdir().unwrap();
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let mut connection = broker.connect();
     for (topic, offset) in [("t", 3), ("u", 4)] {
@@ -96,11 +94,9 @@ async fn offsets_are_copied_from_one_group_to_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_skips_the_records_of_others_only_on_request() {
-    let (source, target, dir) = (
-        Broker::start(),
-        Broker::start(),
-        tempfile::tempdir().unwrap(),
-    );
+    let source = Broker::start();
+    let target = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     let copy = |words: &str| {
         copy(
             dir.path(),

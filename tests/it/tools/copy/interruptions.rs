@@ -53,11 +53,13 @@ fn fill(gate: &Gate, topic: &str, partitions: i32, batches: i64) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
-    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    let gate = Gate::start();
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 3, 80);
     commit(&gate.broker, "g", "source", 123).await;
     for seed in 0..3 {
-        let (mut random, target) = (Random::new(seed), format!("target-{seed}"));
+        let mut random = Random::new(seed);
+        let target = format!("target-{seed}");
         let copy = || {
             copy(
                 dir.path(),
@@ -106,10 +108,8 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
-    let (gate, dir) = (
-        Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]),
-        tempfile::tempdir().unwrap(),
-    );
+    let gate = Gate::start_with(&["--override", "producer.id.expiration.check.interval.ms=20"]);
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 1, 10);
     let (mut child, held) =
         run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 1);
@@ -141,7 +141,8 @@ async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
-    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    let gate = Gate::start();
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 1, 10);
     let copy = || {
         copy(
@@ -178,7 +179,8 @@ async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_request_cannot_take_the_place_of_other_records() {
-    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    let gate = Gate::start();
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 1, 10);
     let mut connection = gate.broker.connect();
     let all = read(&mut connection, "source", 0, 0);
@@ -210,7 +212,8 @@ async fn a_late_request_cannot_take_the_place_of_other_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_to_the_target_are_detected() {
-    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    let gate = Gate::start();
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 1, 10);
     let copy = |words: &str| copy(dir.path(), &gate.broker, words);
     let failure = async |child: Child| {
@@ -273,7 +276,8 @@ async fn concurrent_changes_to_the_target_are_detected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_journal_and_replaced_times_are_found_in_the_target() {
-    let (gate, dir) = (Gate::start(), tempfile::tempdir().unwrap());
+    let gate = Gate::start();
+    let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 1, 2);
     let copy = |words: &str| copy(dir.path(), &gate.broker, words);
     let mut connection = gate.broker.connect();

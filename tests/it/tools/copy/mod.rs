@@ -51,7 +51,8 @@ fn write(
             key: "n".into(),
             value: (number % 3 > 0).then(|| number.to_string().into()),
         }];
-        let (key, value) = (format!("key {}", number % 7), format!("{number:<size$}"));
+        let key = format!("key {}", number % 7);
+        let value = format!("{number:<size$}");
         builder
             .append(
                 OLD_TIMESTAMP_MS + number,
@@ -71,7 +72,8 @@ fn write(
 
 /// Reads a partition from offset `from` with `read_uncommitted`.
 fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> Vec<Record> {
-    let (mut records, mut next) = (Vec::new(), from);
+    let mut records = Vec::new();
+    let mut next = from;
     loop {
         let data = connection.fetch(topic, partition, next);
         assert_eq!(data.error_code, 0, "{topic}-{partition} at {next}");

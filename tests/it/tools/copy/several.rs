@@ -24,18 +24,15 @@ async fn assert_usage_error(mut call: Call, words: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_topics_go_to_a_cluster_or_a_folder_after_all_are_checked() {
-    let (source, target, dir) = (
-        Broker::start(),
-        Broker::start(),
-        tempfile::tempdir().unwrap(),
-    );
-    let (from, into) = (
-        |words: &str| copy(dir.path(), &source, words),
-        |words: &str| copy(dir.path(), &target, words),
-    );
+    let source = Broker::start();
+    let target = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
+    let from = |words: &str| copy(dir.path(), &source, words);
+    let into = |words: &str| copy(dir.path(), &target, words);
     let to_target =
         |words: &str| from(&format!("{words} --to-bootstrap-server {}", target.address));
-    let (mut reader, mut checker) = (source.connect(), target.connect());
+    let mut reader = source.connect();
+    let mut checker = target.connect();
     for (topic, count) in [("shop.a", 3), ("shop.b", 4), ("shop.c", 5), ("other", 6)] {
         reader.create_topic_with(topic, 1, &[UNLIMITED_RETENTION]);
         write(&mut reader, (topic, 0), 0..count, 10, Compression::None);
@@ -132,7 +129,8 @@ async fn several_topics_go_to_a_cluster_or_a_folder_after_all_are_checked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_range_selects_contiguous_offsets() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     let copy = |words: &str| copy(dir.path(), &broker, words);
     let range = |words: &str, from: i64, to: i64| {
         copy(&format!(
@@ -199,7 +197,8 @@ async fn a_time_range_selects_contiguous_offsets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_range_ignores_transaction_markers() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     let mut producer = Producer::new(&mut connection, "p", true);
@@ -218,10 +217,8 @@ async fn a_time_range_ignores_transaction_markers() {
         });
         producer.finish(true);
     }
-    let (from, to) = (
-        format!("--from {}", OLD_TIMESTAMP_MS + 2),
-        format!("--to {}", OLD_TIMESTAMP_MS + 4),
-    );
+    let from = format!("--from {}", OLD_TIMESTAMP_MS + 2);
+    let to = format!("--to {}", OLD_TIMESTAMP_MS + 4);
     run_ok(copy(dir.path(), &broker, &format!("t part {from} {to}"))).await;
     for words in [
         "part --from-beginning --exit-at-end".to_owned(),

@@ -17,12 +17,11 @@ use crate::tools::{assert_fails, call_at, run_ok};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn committed_records_arrive_with_their_configs_and_groups() {
-    let (source, target, dir) = (
-        Broker::start(),
-        Broker::start(),
-        tempfile::tempdir().unwrap(),
-    );
-    let (mut connection, mut transactions) = (source.connect(), source.connect());
+    let source = Broker::start();
+    let target = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
+    let mut connection = source.connect();
+    let mut transactions = source.connect();
     connection.create_topic_with(
         "t",
         2,
@@ -180,10 +179,8 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_gaps_are_closed_and_append_times_preserved() {
-    let (broker, dir) = (
-        Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=20"]),
-        tempfile::tempdir().unwrap(),
-    );
+    let broker = Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=20"]);
+    let dir = tempfile::tempdir().unwrap();
     let mut connection = broker.connect();
     let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     connection.create_topic_with(
@@ -255,7 +252,8 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_target_that_would_harm_records_is_refused() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     let mut connection = broker.connect();
     for (topic, partitions, config) in [
         ("t", 1, UNLIMITED_RETENTION),
@@ -376,7 +374,8 @@ async fn a_target_that_would_harm_records_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_target_gets_no_login_of_the_source() {
-    let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().unwrap();
     broker
         .connect()
         .create_topic_with("t", 1, &[UNLIMITED_RETENTION]);

@@ -75,7 +75,8 @@ fn random_assignment(
     brokers: i32,
     factor: usize,
 ) -> (Assignment, Sizes) {
-    let (mut assignment, mut sizes) = (Assignment::new(), Sizes::new());
+    let mut assignment = Assignment::new();
+    let mut sizes = Sizes::new();
     let mut ids: Vec<i32> = (1..=brokers).collect();
     for number in 0..count {
         random.shuffle(&mut ids);
@@ -220,10 +221,8 @@ fn random_plans_keep_placement_invariants() {
                 _ => {}
             }
         }
-        let (factor, number) = (
-            1 + random.below(count.min(4) as u64) as usize,
-            random.below(30) as usize,
-        );
+        let factor = 1 + random.below(count.min(4) as u64) as usize;
+        let number = random.below(30) as usize;
         // Drain one broker in half of the cases.
         let leaving = random.below(2) as i32;
         let (old, sizes) = random_assignment(&mut random, number, count + leaving, factor);
@@ -361,7 +360,8 @@ fn planning_cost_is_linear_in_partitions() {
         PARTITION_VISITS.get() / count as u64
     };
     let count = std::env::var("OTTLA_PARTITIONS").map_or(20_000, |text| text.parse().unwrap());
-    let (few, many) = (looks(1_000), looks(count));
+    let few = looks(1_000);
+    let many = looks(count);
     assert!(
         many <= 3 * few,
         "{few} looks at each of 1,000 partitions, {many} at each of {count}"
@@ -370,7 +370,9 @@ fn planning_cost_is_linear_in_partitions() {
 
 #[test]
 fn a_new_broker_gets_only_its_share_of_a_small_topic() {
-    let (mut old, mut sizes, mut brokers) = (BTreeMap::new(), BTreeMap::new(), brokers(&[None; 4]));
+    let mut old = BTreeMap::new();
+    let mut sizes = BTreeMap::new();
+    let mut brokers = brokers(&[None; 4]);
     for (topic, count, factor, size) in [
         ("big", 6, 2, 3_000_000),
         ("e", 12, 3, 0),

@@ -58,7 +58,8 @@ pub(super) fn run_round_after(
 
 #[test]
 fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
-    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
+    let mut world = balanced_cluster();
+    let mut balancer = continuous_balancer();
     world.stop(4);
     assert_eq!(
         blocking_causes(&world.round(&mut balancer, SECOND)),
@@ -85,7 +86,8 @@ fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
 
 #[test]
 fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
-    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
+    let mut world = balanced_cluster();
+    let mut balancer = continuous_balancer();
     let interruptions: [fn(&mut World, &mut Balancer); 3] = [
         |world, balancer| {
             world.start(4);
@@ -112,12 +114,11 @@ fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
 
 #[test]
 fn a_broker_that_is_stopped_to_repair_its_disk_gets_a_timer_of_its_own() {
-    let (mut world, mut balancer) = (
+    let mut world =
         World::from_racks("---")
             .with("t", 1, &[1, 2, 3], 100)
-            .with("u", 1, &[1, 2], 100),
-        continuous_balancer(),
-    );
+            .with("u", 1, &[1, 2], 100);
+    let mut balancer = continuous_balancer();
     world.machine(1).disks.push(Disk {
         total: MIB,
         is_offline: true,
@@ -158,13 +159,15 @@ fn a_move_is_not_cancelled_if_only_its_new_replica_is_in_sync() {
     let mut balancer = one_off_balancer(&world);
     let target = world.round(&mut balancer, SECOND).begin[0].copies[0].broker;
     world.start(2);
-    (world.logs[0].state.isr, world.logs[0].state.leader) = (vec![target], Some(target));
+    world.logs[0].state.isr = vec![target];
+    world.logs[0].state.leader = Some(target);
     assert_eq!(world.round(&mut balancer, SECOND).cancel, []);
 }
 
 #[test]
 fn with_over_a_third_of_the_brokers_down_it_only_reports() {
-    let (mut world, mut balancer) = (balanced_cluster(), continuous_balancer());
+    let mut world = balanced_cluster();
+    let mut balancer = continuous_balancer();
     world.stop(2);
     world.stop(4);
     assert_eq!(world.plan().moves, []);
@@ -186,7 +189,8 @@ fn with_over_a_third_of_the_brokers_down_it_only_reports() {
 
 #[test]
 fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
-    let (mut world, mut balancer) = (skewed_cluster(), continuous_balancer());
+    let mut world = skewed_cluster();
+    let mut balancer = continuous_balancer();
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 9 * MINUTE).begin,
         []
@@ -238,12 +242,10 @@ fn skew_below_20_percent_is_fixed_only_by_manual_or_resumed_runs() {
 
 #[test]
 fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
-    let (mut world, mut balancer) = (
-        World::from_racks("--")
-            .with("t", 100, &[1], 10)
-            .with("u", 100, &[2], 10),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("--")
+        .with("t", 100, &[1], 10)
+        .with("u", 100, &[2], 10);
+    let mut balancer = continuous_balancer();
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 60 * MINUTE).begin,
         []
@@ -269,10 +271,8 @@ fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
 
 #[test]
 fn a_partition_moves_at_most_once_in_six_hours() {
-    let (mut world, mut balancer) = (
-        World::from_racks("--").with("t", 4, &[1], 100),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("--").with("t", 4, &[1], 100);
+    let mut balancer = continuous_balancer();
     run_round_after(&mut world, &mut balancer, 10 * MINUTE);
     world.finish(&mut balancer);
     world
@@ -447,10 +447,8 @@ fn no_move_begins_while_another_seems_cancelled() {
 
 #[test]
 fn a_move_to_a_broker_that_dies_is_cancelled_and_planned_again() {
-    let (mut world, mut balancer) = (
-        World::from_racks("-----").with("t", 1, &[1, 2], 100),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("-----").with("t", 1, &[1, 2], 100);
+    let mut balancer = continuous_balancer();
     world.stop(2);
     let first = run_round_after(&mut world, &mut balancer, 15 * MINUTE).begin[0].copies[0].broker;
     world.stop(first);
@@ -573,10 +571,8 @@ fn planning_waits_for_fresh_metadata_after_a_move() {
 
 #[test]
 fn a_refused_move_is_tried_again_after_a_pause() {
-    let (mut world, mut balancer) = (
-        World::from_racks("---").with("t", 1, &[1, 2], 100),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("---").with("t", 1, &[1, 2], 100);
+    let mut balancer = continuous_balancer();
     world.stop(2);
     let name = run_round_after(&mut world, &mut balancer, 15 * MINUTE)
         .begin
@@ -594,10 +590,8 @@ fn a_refused_move_is_tried_again_after_a_pause() {
 
 #[test]
 fn rejected_repair_picks_another_destination() {
-    let (mut world, mut balancer) = (
-        World::from_racks("----").with("t", 1, &[1, 2], 100),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("----").with("t", 1, &[1, 2], 100);
+    let mut balancer = continuous_balancer();
     world.stop(2);
     let first = run_round_after(&mut world, &mut balancer, 15 * MINUTE)
         .begin
@@ -682,10 +676,8 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
 
 #[test]
 fn neither_a_restart_nor_a_missing_report_lets_a_repair_exceed_the_disk_limit() {
-    let (mut world, mut balancer) = (
-        World::from_racks("------").with("t", 1, &[1, 2, 3], 1500),
-        continuous_balancer(),
-    );
+    let mut world = World::from_racks("------").with("t", 1, &[1, 2, 3], 1500);
+    let mut balancer = continuous_balancer();
     world.logs[0].state.min_isr = 2;
     (4..=6).for_each(|id| world.machine(id).disks[0].other = 12_000 * MIB);
     world.stop(3);

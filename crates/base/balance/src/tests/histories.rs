@@ -37,7 +37,8 @@ fn check(holds: bool, failure: impl FnOnce() -> String) -> Result<(), String> {
 
 /// Returns a random cluster with replicas skewed to the first brokers, and assorted failures.
 fn random_world(random: &mut Random) -> World {
-    let (count, racks) = (2 + random.below(6), random.below(4));
+    let count = 2 + random.below(6);
+    let racks = random.below(4);
     let rack = |at: u64| {
         if racks == 0 {
             '-'
@@ -51,20 +52,17 @@ fn random_world(random: &mut Random) -> World {
         .take(1 + random.below(5) as usize)
     {
         let mut ids: Vec<i32> = (1..=(count - random.below(count.min(3))) as i32).collect();
-        let (factor, mib) = (
-            ids.len().min(1 + random.below(3) as usize),
-            [0, 10, 100, 400][random.below(4) as usize],
-        );
-        let (rate, min_isr) = (
-            [0, 0, MIB / 8, MIB][random.below(4) as usize],
-            1 + usize::from(random.one_in(4)),
-        );
+        let factor = ids.len().min(1 + random.below(3) as usize);
+        let mib = [0, 10, 100, 400][random.below(4) as usize];
+        let rate = [0, 0, MIB / 8, MIB][random.below(4) as usize];
+        let min_isr = 1 + usize::from(random.one_in(4));
         for _ in 0..1 + random.below(14) {
             random.shuffle(&mut ids);
             let hot = if random.one_in(30) { 8 } else { 1 };
             world = world.with(topic, 1, &ids[..factor], hot * (mib + random.below(mib)));
             let state = &mut world.logs.last_mut().expect("added").state;
-            (state.rate, state.min_isr) = (hot * (rate + random.below(rate)), min_isr);
+            state.rate = hot * (rate + random.below(rate));
+            state.min_isr = min_isr;
         }
     }
     for (id, held) in (1..).zip(world.mib()) {
@@ -156,10 +154,8 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
 #[ignore = "slow"]
 fn balancer_converges_under_fluctuating_load() {
     check_each_seed(200, &[], |random| {
-        let (mut world, mut balancer) = (
-            random_world(random),
-            Balancer::continuous(ActionDelays::default(), false),
-        );
+        let mut world = random_world(random);
+        let mut balancer = Balancer::continuous(ActionDelays::default(), false);
         // A down broker pauses balancing until its repair timer expires.
         world.round(&mut balancer, SECOND);
         // Converged means no move for seven hours, which exceeds every timer.
@@ -180,8 +176,8 @@ fn balancer_converges_under_fluctuating_load() {
         for _ in 0..24 {
             for (log, steady) in world.logs.iter_mut().zip(&steady) {
                 let mut waver = |value: u64| value / 1000 * (900 + random.below(201));
-                (log.state.size, log.state.rate) =
-                    (waver(steady.state.size), waver(steady.state.rate));
+                log.state.size = waver(steady.state.size);
+                log.state.rate = waver(steady.state.rate);
             }
             match world.round(&mut balancer, 30 * SECOND).begin.first() {
                 // Moving replicas off a volume that has become too full is expected.
@@ -230,9 +226,11 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
 #[test]
 fn plan_balances_within_5_percent_with_near_minimal_copying() {
     check_each_seed(20, &[], |random| {
-        let (brokers, empty) = (6 + 3 * random.below(3), random.below(4));
+        let brokers = 6 + 3 * random.below(3);
+        let empty = random.below(4);
         let mut world = large_world(random, brokers, empty, 600);
-        let (loads, plan) = (world.mib(), world.plan());
+        let loads = world.mib();
+        let plan = world.plan();
         let mean = loads.iter().sum::<u64>() as f64 / brokers as f64;
         // Each partition has a replica in every rack, so bytes can move only within a rack.
         let of_rack = |rack| {
@@ -246,10 +244,8 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
             };
             beyond(&|mib| mib - 1.05 * mean).max(beyond(&|mib| 0.95 * mean - mib))
         };
-        let (least, copied) = (
-            (0..3).map(of_rack).sum::<f64>(),
-            plan.moves.iter().map(Move::bytes).sum::<u64>() / MIB,
-        );
+        let least = (0..3).map(of_rack).sum::<f64>();
+        let copied = plan.moves.iter().map(Move::bytes).sum::<u64>() / MIB;
         check(copied as f64 <= 1.1 * least, || {
             format!("{copied} MiB are copied, and {least} would do")
         })?;
@@ -259,7 +255,8 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
                 .iter_mut()
                 .find(|it| it.state.name == one.name)
                 .expect("a partition");
-            (log.state.replicas, log.state.leader) = (one.to.clone(), Some(one.to[0]));
+            log.state.replicas = one.to.clone();
+            log.state.leader = Some(one.to[0]);
         }
         check(
             world
@@ -305,7 +302,8 @@ fn planning_cost_is_linear_in_partitions() {
         PARTITION_VISITS.get() / count
     };
     let count = env_number("OTTLA_PARTITIONS", 12_000);
-    let (few, many) = (looks(3_000), looks(count));
+    let few = looks(3_000);
+    let many = looks(count);
     assert!(
         many <= 2 * few,
         "{few} looks at each of 3,000 partitions, {many} at each of {count}"

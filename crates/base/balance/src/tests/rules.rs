@@ -53,10 +53,8 @@ fn each_mode_plans_and_starts_only_its_kinds_of_moves() {
 
 #[test]
 fn reconfiguration_does_not_reset_timers() {
-    let (mut world, mut balancer) = (
-        balanced_cluster(),
-        balancer_with_rules(rules_with_mode(Mode::Advise)),
-    );
+    let mut world = balanced_cluster();
+    let mut balancer = balancer_with_rules(rules_with_mode(Mode::Advise));
     world.stop(4);
     run_round_after(&mut world, &mut balancer, 10 * MINUTE);
     balancer.configure(
@@ -76,7 +74,8 @@ fn reconfiguration_does_not_reset_timers() {
 
 #[test]
 fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
-    let (mut world, mut balancer) = (skewed_cluster(), balancer_with_rules(Rules::default()));
+    let mut world = skewed_cluster();
+    let mut balancer = balancer_with_rules(Rules::default());
     let begun = run_round_after(&mut world, &mut balancer, 20 * MINUTE)
         .begin
         .iter()
@@ -97,10 +96,8 @@ fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
 
 #[test]
 fn advised_move_is_dropped_once_applied_manually() {
-    let (mut world, mut balancer) = (
-        skewed_cluster(),
-        balancer_with_rules(rules_with_mode(Mode::Advise)),
-    );
+    let mut world = skewed_cluster();
+    let mut balancer = balancer_with_rules(rules_with_mode(Mode::Advise));
     run_round_after(&mut world, &mut balancer, 20 * MINUTE);
     assert!(!balancer.is_idle());
     world.rebalance();
@@ -110,10 +107,8 @@ fn advised_move_is_dropped_once_applied_manually() {
 
 #[test]
 fn excluded_topic_is_repaired_but_not_balanced() {
-    let (mut world, mut balancer) = (
-        World::from_racks("----").with("t", 12, &[1, 2], 100),
-        balancer_with_rules(Rules::default()),
-    );
+    let mut world = World::from_racks("----").with("t", 12, &[1, 2], 100);
+    let mut balancer = balancer_with_rules(Rules::default());
     world
         .logs
         .iter_mut()
@@ -168,10 +163,8 @@ fn disk_and_move_limits_are_configurable() {
 
 #[test]
 fn in_sync_replacement_is_kept_when_the_broker_returns() {
-    let (mut world, mut balancer) = (
-        World::from_racks("-------").with("t", 1, &[1, 2, 3], 100),
-        balancer_with_rules(rules_with_mode(Mode::Heal)),
-    );
+    let mut world = World::from_racks("-------").with("t", 1, &[1, 2, 3], 100);
+    let mut balancer = balancer_with_rules(rules_with_mode(Mode::Heal));
     [2, 3].into_iter().for_each(|id| world.stop(id));
     let arrived = run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin[0].copies[0].broker;
     world.start(2);
@@ -181,10 +174,8 @@ fn in_sync_replacement_is_kept_when_the_broker_returns() {
 
 #[test]
 fn a_new_broker_gets_its_share_of_partitions_that_have_just_moved() {
-    let (mut world, mut balancer) = (
-        World::from_racks("----").with("t", 40, &[1, 2], 100),
-        balancer_with_rules(Rules::default()),
-    );
+    let mut world = World::from_racks("----").with("t", 40, &[1, 2], 100);
+    let mut balancer = balancer_with_rules(Rules::default());
     let mut settle = |world: &mut World| {
         run_round_after(world, &mut balancer, 20 * MINUTE);
         world.finish(&mut balancer);
@@ -197,13 +188,11 @@ fn a_new_broker_gets_its_share_of_partitions_that_have_just_moved() {
 
 #[test]
 fn unresponsive_broker_stays_cordoned_and_unknown_sizes_count_as_large() {
-    let (mut world, mut balancer) = (
-        World::from_racks("----").with("t", 8, &[1, 2], 100),
-        balancer_with_rules(Rules {
-            max_moves: 1,
-            ..rules_with_mode(Mode::Heal)
-        }),
-    );
+    let mut world = World::from_racks("----").with("t", 8, &[1, 2], 100);
+    let mut balancer = balancer_with_rules(Rules {
+        max_moves: 1,
+        ..rules_with_mode(Mode::Heal)
+    });
     world.stop(2);
     [1, 3, 4]
         .into_iter()

@@ -186,10 +186,8 @@ impl World {
     }
 
     pub(super) fn view(&self) -> Cluster {
-        let (mut cluster, mut stored) = (
-            Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect()),
-            self.stored(),
-        );
+        let mut cluster = Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect());
+        let mut stored = self.stored();
         for (id, machine) in &self.machines {
             let directory = |(at, disk): (usize, &Disk)| {
                 let replicas = stored
@@ -235,7 +233,8 @@ impl World {
         log.disks.retain(|id, _| log.state.replicas.contains(id));
         to.iter()
             .for_each(|id| _ = log.disks.entry(*id).or_insert(0));
-        (log.state.target, log.state.is_marked) = (Some(to.to_vec()), false);
+        log.state.target = Some(to.to_vec());
+        log.state.is_marked = false;
     }
 
     pub(super) fn cancel(&mut self, name: &PartitionName) {
@@ -297,7 +296,8 @@ impl World {
             );
             state.target = Some(one.to.clone());
         }
-        (state.is_marked, log.copied) = (true, 0);
+        state.is_marked = true;
+        log.copied = 0;
     }
 
     /// Advances the clock and runs one balancer round.

@@ -36,7 +36,8 @@ pub(crate) fn parse_file(bytes: &[u8]) -> Option<Contents> {
 }
 
 pub(crate) fn read_principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
-    let (_name_type, count) = (bytes.u32()?, bytes.u32().filter(|count| *count <= 255)?);
+    let _name_type = bytes.u32()?;
+    let count = bytes.u32().filter(|count| *count <= 255)?;
     let mut text = || Some(String::from_utf8_lossy(bytes.read_u32_prefixed()?).into_owned());
     let realm = text()?;
     Some(Principal {
@@ -46,7 +47,8 @@ pub(crate) fn read_principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
 }
 
 pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
-    let (client, service) = (read_principal(bytes)?, read_principal(bytes)?);
+    let client = read_principal(bytes)?;
+    let service = read_principal(bytes)?;
     if repeats_enctype {
         bytes.u16()?;
     }
@@ -55,23 +57,25 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
         bytes: bytes.read_u32_prefixed()?.to_vec(),
     };
     let mut time = || bytes.u32().map(i64::from);
-    let (authenticated, start, end, renew_till) = (time()?, time()?, time()?, time()?);
+    let authenticated = time()?;
+    let start = time()?;
+    let end = time()?;
+    let renew_till = time()?;
     let times = TicketTimes {
         start: if start == 0 { authenticated } else { start },
         end,
         renew_till,
     };
-    let (_is_user_to_user, flags) = (bytes.u8()?, bytes.u32()?);
+    let _is_user_to_user = bytes.u8()?;
+    let flags = bytes.u32()?;
     for _addresses_then_authorization in 0..2 {
         for _ in 0..bytes.u32()? {
             bytes.u16()?;
             bytes.read_u32_prefixed()?;
         }
     }
-    let (ticket, _second_ticket) = (
-        bytes.read_u32_prefixed()?.to_vec(),
-        bytes.read_u32_prefixed()?,
-    );
+    let ticket = bytes.read_u32_prefixed()?.to_vec();
+    let _second_ticket = bytes.read_u32_prefixed()?;
     Some(CachedTicket {
         client,
         service,

@@ -64,7 +64,8 @@ fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<
             .read_exact(&mut bytes)
             .map(|()| u32::from_be_bytes(bytes))
     };
-    let (len, status) = (number()?, number()?);
+    let len = number()?;
+    let status = number()?;
     if status != 0 || len > MAX_REPLY_BYTES {
         return Err(io::Error::other(format!(
             "the KCM daemon failed with status {} and {len} bytes",

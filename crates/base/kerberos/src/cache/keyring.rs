@@ -58,7 +58,8 @@ fn user_keyring_id() -> i32 {
 }
 
 fn read_kernel_key(id: i32) -> Option<(String, Vec<u8>)> {
-    let (key, mut content) = (Key::from_id(KeySerialId::new(id)), vec![0; MAX_KEY_BYTES]);
+    let key = Key::from_id(KeySerialId::new(id));
+    let mut content = vec![0; MAX_KEY_BYTES];
     let len = key.read(&mut content).ok()?;
     Some((
         key.metadata().ok()?.get_description().to_owned(),
@@ -147,12 +148,10 @@ mod tests {
     #[test]
     fn cache_is_selected_by_name_then_principal_then_primary() {
         let kdc = TestKdc::start("A");
-        let (ann, bob, service, realm) = (
-            kdc.principal("ann"),
-            kdc.principal("bob"),
-            kdc.principal("krbtgt/A"),
-            kdc.realm(),
-        );
+        let ann = kdc.principal("ann");
+        let bob = kdc.principal("bob");
+        let service = kdc.principal("krbtgt/A");
+        let realm = kdc.realm();
         let ring = |ids: &[i32]| {
             ids.iter()
                 .flat_map(|id| id.to_ne_bytes())

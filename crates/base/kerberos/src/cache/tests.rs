@@ -11,11 +11,9 @@ use crate::test_kdc::{encode_cache_principal, encode_cache_ticket};
 use crate::{Keytab, TestKdc};
 
 fn issue_tgt(kdc: &TestKdc, client: &str, end: i64) -> Credential {
-    let (client, service, realm) = (
-        kdc.principal(client),
-        kdc.principal("krbtgt/A"),
-        kdc.realm(),
-    );
+    let client = kdc.principal(client);
+    let service = kdc.principal("krbtgt/A");
+    let realm = kdc.realm();
     let mut part = realm.new_ticket(&client);
     part.times.end = end;
     realm.issue(&service, &part)
@@ -23,7 +21,8 @@ fn issue_tgt(kdc: &TestKdc, client: &str, end: i64) -> Credential {
 
 #[test]
 fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
-    let (kdc, file) = (TestKdc::start("A"), tempfile::NamedTempFile::new().unwrap());
+    let kdc = TestKdc::start("A");
+    let file = tempfile::NamedTempFile::new().unwrap();
     let read = |wanted, now| read(&Config::default(), file.path().to_str(), wanted, now);
     let setting = Credential {
         service: Principal::service("krb5_ccache_conf_data", "pa_type", "X-CACHECONF:"),
@@ -58,10 +57,8 @@ fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
         "belongs to ann@A; run kinit bob@A",
     );
 
-    let (name, mut ticket) = (
-        encode_cache_principal(&tickets[1].client),
-        encode_cache_ticket(&tickets[1]),
-    );
+    let name = encode_cache_principal(&tickets[1].client);
+    let mut ticket = encode_cache_ticket(&tickets[1]);
     let key_at = name.len() + encode_cache_principal(&tickets[1].service).len();
     ticket.splice(key_at..key_at, [0, 18]);
     std::fs::write(&file, [&[5, 3][..], &name, &ticket].concat()).unwrap();
@@ -74,7 +71,8 @@ fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
 
 #[test]
 fn collection_selects_the_principals_cache_or_the_primary() {
-    let (kdc, folder) = (TestKdc::start("A"), tempfile::tempdir().unwrap());
+    let kdc = TestKdc::start("A");
+    let folder = tempfile::tempdir().unwrap();
     let read = |wanted| {
         read(
             &Config::default(),
@@ -107,8 +105,10 @@ fn collection_selects_the_principals_cache_or_the_primary() {
 
 #[test]
 fn a_kcm_daemon_is_only_asked_to_read() {
-    let (kdc, folder) = (TestKdc::start("A"), tempfile::tempdir().unwrap());
-    let (socket, ticket) = (folder.path().join("kcm"), issue_tgt(&kdc, "ann", 100));
+    let kdc = TestKdc::start("A");
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("kcm");
+    let ticket = issue_tgt(&kdc, "ann", 100);
     let config =
         Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
     assert_contains(

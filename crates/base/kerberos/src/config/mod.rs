@@ -72,7 +72,8 @@ impl Config {
         };
         let duration =
             |name| config.setting(name, parse_duration_secs, "seconds, or a time such as 10h");
-        let (skew, lifetime) = (duration("clockskew")?, duration("ticket_lifetime")?);
+        let skew = duration("clockskew")?;
+        let lifetime = duration("ticket_lifetime")?;
         let number = |name| {
             config.setting(
                 name,
@@ -80,17 +81,16 @@ impl Config {
                 "a number",
             )
         };
-        let (limit, retries) = (number("udp_preference_limit")?, number("max_retries")?);
+        let limit = number("udp_preference_limit")?;
+        let retries = number("max_retries")?;
         let timeout_ms = config.setting(
             "kdc_timeout",
             timeout_ms,
             "milliseconds, or a time such as 5s",
         )?;
         let switch = |name| config.setting(name, parse_boolean, "true or false");
-        let (lookup, canonicalize) = (
-            switch("dns_lookup_kdc")?.or(switch("dns_fallback")?),
-            switch("dns_canonicalize_hostname")?,
-        );
+        let lookup = switch("dns_lookup_kdc")?.or(switch("dns_fallback")?);
+        let canonicalize = switch("dns_canonicalize_hostname")?;
 
         config.clock_skew_secs = skew.unwrap_or(config.clock_skew_secs);
         config.ticket_lifetime_secs = lifetime
@@ -271,10 +271,12 @@ fn parse_duration_secs(text: &str) -> Option<i64> {
         let (minutes, secs) = rest.split_once(':').unwrap_or((rest, "0"));
         return Some(number(hours)? * 3600 + number(minutes)? * 60 + number(secs)?);
     }
-    let (mut sum, mut rest) = (0, text);
+    let mut sum = 0;
+    let mut rest = text;
     for (unit, secs) in [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)] {
         if let Some((count, after)) = rest.split_once(unit) {
-            (sum, rest) = (sum + number(count)? * secs, after);
+            sum = sum + number(count)? * secs;
+            rest = after;
         }
     }
     if rest.is_empty() {

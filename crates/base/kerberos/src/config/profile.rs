@@ -172,7 +172,8 @@ fn unquoted(value: &str) -> String {
             .map_or(value, |(at, _)| value[..at].trim_end())
             .to_owned();
     };
-    let (mut text, mut characters) = (String::new(), quoted.chars());
+    let mut text = String::new();
+    let mut characters = quoted.chars();
     while let Some(character) = characters.next().filter(|character| *character != '"') {
         text.push(
             match (character == '\\').then(|| characters.next()).flatten() {

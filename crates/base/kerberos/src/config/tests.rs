@@ -79,7 +79,8 @@ fn parsing_is_independent_of_file_encoding() {
 #[test]
 fn includes_are_ordered_and_cycles_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
-    let (main, parts) = (folder.path().join("krb5.conf"), folder.path().join("parts"));
+    let main = folder.path().join("krb5.conf");
+    let parts = folder.path().join("parts");
     std::fs::create_dir(&parts).unwrap();
     for name in ["b.conf", "a", "a.conf.rpmsave", ".hidden.conf"] {
         std::fs::write(

@@ -82,10 +82,8 @@ fn a_forged_number_of_iterations_is_refused() {
 
 #[test]
 fn ciphertext_stealing_matches_rfc_3962_vectors() {
-    let (aes, text) = (
-        Aes::new(b"chicken teriyaki"),
-        b"I would like the General Gau's Chicken, please, and wonton soup.",
-    );
+    let aes = Aes::new(b"chicken teriyaki");
+    let text = b"I would like the General Gau's Chicken, please, and wonton soup.";
     for cipher in [
         "c6353568f2bf8cb4d8a580362da7ff7f97",
         "fc00783e0efdb2c1d445d4c8eff7ed2297687268d6ecccc0c07b25e25ecfe5",

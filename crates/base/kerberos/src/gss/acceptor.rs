@@ -85,7 +85,8 @@ impl Acceptor {
             ));
         }
         let (service, ticket) = self.decrypt_ticket(&request)?;
-        let (client, now) = (&ticket.client, SystemClock::new().now_ms() / 1000);
+        let client = &ticket.client;
+        let now = SystemClock::new().now_ms() / 1000;
         let session_key = self.permitted_key(&ticket.key, client)?;
         let plain = request
             .authenticator
@@ -132,14 +133,16 @@ impl Acceptor {
         if flags & MUTUAL == 0 && request.options & MUTUAL_REQUIRED == 0 {
             return Ok((context, None));
         }
-        let (subkey, sequence) = (Key::random(context.key.enctype())?, random_number()?);
+        let subkey = Key::random(context.key.enctype())?;
+        let sequence = random_number()?;
         let reply = ApReply {
             time: authenticator.time,
             subkey: Some(TypedData::from_key(&subkey)),
             sequence: Some(sequence),
         };
-        (context.key, context.has_acceptor_subkey, context.next_sent) =
-            (subkey, true, sequence.into());
+        context.key = subkey;
+        context.has_acceptor_subkey = true;
+        context.next_sent = sequence.into();
         Ok((
             context,
             Some(token::frame(token::REPLY, &reply.seal(&session_key)?)),
@@ -148,7 +151,8 @@ impl Acceptor {
 
     /// Decrypts the ticket. Also returns the principal of the keytab key that decrypted it.
     fn decrypt_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
-        let (named, version) = (&request.service, request.ticket.key_version);
+        let named = &request.service;
+        let version = request.ticket.key_version;
         if let Some(own) = self
             .principal
             .as_ref()
@@ -184,7 +188,8 @@ impl Acceptor {
                 ));
             }
         }
-        let (keytab, enctype) = (self.keytab.name(), enctype.name());
+        let keytab = self.keytab.name();
+        let enctype = enctype.name();
         let versions = format_first_items(
             &keys
                 .iter()
@@ -221,7 +226,8 @@ impl Acceptor {
         service: &Principal,
         now: i64,
     ) -> Result<(), Error> {
-        let (client, skew) = (&ticket.client, self.config.clock_skew_secs);
+        let client = &ticket.client;
+        let skew = self.config.clock_skew_secs;
         let refused = |cause: &str| Err(Error::new(format!("the ticket of {client} {cause}")));
         if authenticator.client != *client {
             return refused(&format!(

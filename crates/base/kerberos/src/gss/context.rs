@@ -73,7 +73,8 @@ impl Context {
         if sequence != self.next_received && !(self.may_receive_zero && sequence == 0) {
             return Err(refused("is repeated or out of order"));
         }
-        (self.next_received, self.may_receive_zero) = (sequence.wrapping_add(1), false);
+        self.next_received = sequence.wrapping_add(1);
+        self.may_receive_zero = false;
         Ok(message)
     }
 

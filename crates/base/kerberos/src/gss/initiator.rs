@@ -23,11 +23,9 @@ pub struct Initiator {
 impl Initiator {
     /// Starts context establishment, and returns the initial token to send to the acceptor.
     pub fn start(ticket: &Credential, mutual: bool) -> Result<(Initiator, Vec<u8>), Error> {
-        let (subkey, sequence, time) = (
-            Key::random(ticket.key.enctype())?,
-            random_number()?,
-            unique_timestamp(SystemClock::new().now_ms()),
-        );
+        let subkey = Key::random(ticket.key.enctype())?;
+        let sequence = random_number()?;
+        let time = unique_timestamp(SystemClock::new().now_ms());
         let (options, flags) = if mutual {
             (MUTUAL_REQUIRED, MUTUAL)
         } else {
@@ -99,8 +97,8 @@ impl Initiator {
             )));
         };
         if let Some(subkey) = reply.subkey {
-            (context.key, context.has_acceptor_subkey) =
-                (subkey.to_key(&format!("the session with {service}"))?, true);
+            context.key = subkey.to_key(&format!("the session with {service}"))?;
+            context.has_acceptor_subkey = true;
         }
         context.next_received = reply.sequence.unwrap_or(0).into();
         Ok(context)

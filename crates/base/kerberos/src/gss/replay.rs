@@ -43,7 +43,8 @@ struct ClientEntries {
 
 impl Default for ReplayCache {
     fn default() -> ReplayCache {
-        let (max_per_client, max_entries) = (MAX_PER_CLIENT, MAX_ENTRIES);
+        let max_per_client = MAX_PER_CLIENT;
+        let max_entries = MAX_ENTRIES;
         ReplayCache {
             max_per_client,
             max_entries,
@@ -77,10 +78,8 @@ impl ReplayCache {
             );
             return Err(Error::with_kind(Kind::Transient, &text));
         }
-        let (micros, hash) = (
-            time.secs * 1_000_000 + i64::from(time.micros),
-            digest(&SHA256, cipher),
-        );
+        let micros = time.secs * 1_000_000 + i64::from(time.micros);
+        let hash = digest(&SHA256, cipher);
         let seen = self.clients.entry(client.clone()).or_default();
         if micros <= self.floor.max(seen.floor)
             || !seen

@@ -23,7 +23,8 @@ struct Service {
 
 impl Service {
     fn new(settings: &str) -> Service {
-        let (kdc, keytab) = (TestKdc::start("A"), NamedTempFile::new().unwrap());
+        let kdc = TestKdc::start("A");
+        let keytab = NamedTempFile::new().unwrap();
         let principal = Some(kdc.add("kafka/b1", "one"));
         kdc.add("http/b1", "two");
         std::fs::write(&keytab, kdc.keytab(&["http/b1", "kafka/b1"])).unwrap();
@@ -37,7 +38,8 @@ impl Service {
     }
 
     fn ticket_for(&self, service: &str, change: impl Fn(&mut EncTicketPart)) -> Credential {
-        let (client, service) = (self.kdc.principal("ann"), self.kdc.principal(service));
+        let client = self.kdc.principal("ann");
+        let service = self.kdc.principal(service);
         let mut part = self.kdc.realm().new_ticket(&client);
         change(&mut part);
         self.kdc.realm().issue(&service, &part)
@@ -50,7 +52,8 @@ impl Service {
     /// Returns the acceptor's error, or "accepted".
     fn accept_result(&self, ticket: &Credential, change: impl Fn(&mut Authenticator)) -> String {
         let time = unique_timestamp(self.kdc.realm().clock.now_ms());
-        let (client, checksum) = (ticket.client.clone(), Some(token::checksum(0)));
+        let client = ticket.client.clone();
+        let checksum = Some(token::checksum(0));
         let mut authenticator = Authenticator {
             client,
             checksum,
@@ -247,7 +250,8 @@ fn a_ticket_for_another_service_of_the_keytab_is_refused_under_either_name() {
         service.accept_result(&ticket, |_| {}),
         "is for http/b1@A, but this service is kafka/b1@A",
     );
-    let (kafka, mut realm) = (service.kdc.principal("kafka/b1"), service.kdc.realm());
+    let kafka = service.kdc.principal("kafka/b1");
+    let mut realm = service.kdc.realm();
     let http = realm.accounts[&ticket.service].clone();
     realm.accounts.insert(kafka, http);
     drop(realm);
@@ -274,7 +278,8 @@ fn a_name_in_latin_1_is_refused_with_its_cause() {
     let mut plain = sealed.open(&key, Usage::Ticket).unwrap();
     let name = find(&plain, b"\x1b\x03ann");
     plain[name + 2] = 0xe4;
-    let (mut changed, cipher) = (token.clone(), find(&token, &sealed.cipher));
+    let mut changed = token.clone();
+    let cipher = find(&token, &sealed.cipher);
     changed[cipher..][..sealed.cipher.len()]
         .copy_from_slice(&key.encrypt(Usage::Ticket, &plain).unwrap());
     assert_contains(
@@ -286,10 +291,8 @@ fn a_name_in_latin_1_is_refused_with_its_cause() {
 #[test]
 fn acceptor_can_use_any_keytab_principal() {
     let mut service = Service::new("");
-    let (config, keytab) = (
-        Arc::new(Config::default()),
-        Keytab::open(service.keytab.path().to_str().unwrap()).unwrap(),
-    );
+    let config = Arc::new(Config::default());
+    let keytab = Keytab::open(service.keytab.path().to_str().unwrap()).unwrap();
     service.acceptor = Acceptor::new(config, None, keytab).unwrap();
     assert_contains(
         service.accept_result(&service.ticket_for("http/b1", |_| {}), |_| {}),
@@ -304,9 +307,11 @@ fn acceptor_can_use_any_keytab_principal() {
 #[test]
 fn rotated_key_is_used_as_soon_as_the_keytab_has_it() {
     let service = Service::new("");
-    let (old, old_keytab) = (service.ticket(), service.kdc.keytab(&["kafka/b1"]));
+    let old = service.ticket();
+    let old_keytab = service.kdc.keytab(&["kafka/b1"]);
     service.kdc.add("kafka/b1", "new");
-    let (new, new_keytab) = (service.ticket(), service.kdc.keytab(&["kafka/b1"]));
+    let new = service.ticket();
+    let new_keytab = service.kdc.keytab(&["kafka/b1"]);
     assert_contains(
         service.accept_result(&new, |_| {}),
         "needs key version 2, but the keytab",
@@ -358,9 +363,8 @@ fn replayed_or_modified_token_is_rejected() {
 
 #[test]
 fn the_client_takes_only_the_reply_to_its_own_request() {
-    let (service, start) = (Service::new(""), |ticket| {
-        Initiator::start(ticket, true).unwrap()
-    });
+    let service = Service::new("");
+    let start = |ticket| Initiator::start(ticket, true).unwrap();
     let ticket = service.ticket();
     let (_, of_another) = service.acceptor.accept(&start(&ticket).1).unwrap();
     let forged = ApReply {
@@ -445,7 +449,8 @@ fn windows_wrap_tokens_are_accepted() {
 #[test]
 fn login_flood_is_bounded_and_does_not_lock_out_others() {
     let mut cache = ReplayCache::default();
-    (cache.max_per_client, cache.max_entries) = (2, 4);
+    cache.max_per_client = 2;
+    cache.max_entries = 4;
     let mut check_and_insert = |name: &str, secs: i64, now: i64| {
         cache.check_and_insert(
             &Principal::parse(name, Some("A")).unwrap(),

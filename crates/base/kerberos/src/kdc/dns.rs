@@ -83,13 +83,11 @@ fn query(name: &str) -> Option<Vec<u8>> {
 
 pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut rest = Cursor(message);
-    let (_id, flags, questions, answers, _other_counts) = (
-        rest.u16()?,
-        rest.u16()?,
-        rest.u16()?,
-        rest.u16()?,
-        rest.u32()?,
-    );
+    let _id = rest.u16()?;
+    let flags = rest.u16()?;
+    let questions = rest.u16()?;
+    let answers = rest.u16()?;
+    let _other_counts = rest.u32()?;
     // Only NOERROR and NXDOMAIN are definitive responses.
     if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
         return None;
@@ -101,14 +99,14 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut found = Vec::new();
     for _ in 0..answers {
         read_name(&mut rest, message)?;
-        let (kind, _class, _lifetime, mut data) = (
-            rest.u16()?,
-            rest.u16()?,
-            rest.u32()?,
-            Cursor(rest.read_u16_prefixed()?),
-        );
+        let kind = rest.u16()?;
+        let _class = rest.u16()?;
+        let _lifetime = rest.u32()?;
+        let mut data = Cursor(rest.read_u16_prefixed()?);
         if kind == SRV {
-            let (priority, weight, port) = (data.u16()?, data.u16()?, data.u16()?);
+            let priority = data.u16()?;
+            let weight = data.u16()?;
+            let port = data.u16()?;
             found.push((
                 (priority, Reverse(weight)),
                 read_name(&mut data, message)?,

@@ -74,7 +74,8 @@ impl KdcClient {
             .transport
             .send(&client.realm, &request.write(AS_REQ, &[]))
             .await?;
-        let (mut hints, mut proven) = (Vec::new(), None);
+        let mut hints = Vec::new();
+        let mut proven = None;
         if let Some(demand) = KrbError::read(&answer).filter(|error| error.code == PREAUTH_REQUIRED)
         {
             hints = EtypeInfo::find_all(&demand.padata);
@@ -103,7 +104,8 @@ impl KdcClient {
                 kind: PA_ENC_TIMESTAMP,
                 bytes: timestamp.write(),
             });
-            (request.nonce, proven) = (random_number()?, Some(key));
+            request.nonce = random_number()?;
+            proven = Some(key);
             answer = self
                 .transport
                 .send(&client.realm, &request.write(AS_REQ, &padata))
@@ -246,7 +248,8 @@ impl KdcClient {
     ) -> Result<Credential, Error> {
         let mut path = self.config.realms_between(&home.client.realm, target);
         path.push(target);
-        let (mut granting, mut ahead) = (home.clone(), &path[..]);
+        let mut granting = home.clone();
+        let mut ahead = &path[..];
         for _ in 0..MAX_HOPS {
             let here = granting
                 .service
@@ -282,7 +285,8 @@ impl KdcClient {
         options: u32,
         till: i64,
     ) -> Result<Credential, Error> {
-        let (client, key) = (&granting.client, &granting.key);
+        let client = &granting.client;
+        let key = &granting.key;
         let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
         let request = KdcRequest {
             options,

@@ -16,10 +16,8 @@ pub(super) fn to_user_error(
     now: i64,
     allowed_skew: i64,
 ) -> Error {
-    let (kdc, ahead) = (
-        format!("the KDC of {}", service.realm),
-        error.server_time - now,
-    );
+    let kdc = format!("the KDC of {}", service.realm);
+    let ahead = error.server_time - now;
     let (kind, text) = match error.code {
         37 => return clock_skew(&kdc, ahead),
         10 | 11 | 32 | 33 if ahead.abs() > allowed_skew => return clock_skew(&kdc, ahead),

@@ -54,10 +54,8 @@ impl Secret<'_> {
                 let salt = hint
                     .and_then(|hint| hint.salt.clone())
                     .unwrap_or_else(|| client.default_salt());
-                let (password, iterations) = (
-                    (*password).to_owned(),
-                    hint.and_then(|hint| hint.iterations),
-                );
+                let password = (*password).to_owned();
+                let iterations = hint.and_then(|hint| hint.iterations);
                 let key = tokio::task::spawn_blocking(move || {
                     Key::from_password(enctype, &password, &salt, iterations)
                 })

@@ -35,10 +35,8 @@ fn kdc_with_user() -> TestKdc {
 }
 
 fn trust(from: &TestKdc, to: &TestKdc, name: &str) {
-    let (name, key) = (
-        from.principal(name),
-        Key::random(Enctype::Aes256Sha1).unwrap(),
-    );
+    let name = from.principal(name);
+    let key = Key::random(Enctype::Aes256Sha1).unwrap();
     [from, to]
         .iter()
         .for_each(|kdc| drop(kdc.realm().accounts.insert(name.clone(), (1, key.clone()))));
@@ -105,10 +103,8 @@ async fn a_refusal_names_its_cause() {
 #[tokio::test]
 async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
     let kdc = kdc_with_user();
-    let (silent, unavailable) = (
-        UdpSocket::bind("127.0.0.1:0").await.unwrap(),
-        kdc.realm().error(29),
-    );
+    let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let unavailable = kdc.realm().error(29);
     let bad = [
         silent.local_addr().unwrap(),
         serve_udp(|_| b"HTTP/1.1 400".to_vec()).await,
@@ -166,7 +162,8 @@ async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
 
 #[tokio::test]
 async fn replayed_kdc_reply_is_rejected() {
-    let (kdc, mut recorded) = (kdc_with_user(), None);
+    let kdc = kdc_with_user();
+    let mut recorded = None;
     let replayer = serve_udp(move |request| {
         let answer = kdc.realm().answer(request);
         if KrbError::read(&answer).is_some() {
@@ -231,10 +228,8 @@ async fn a_reply_for_another_service_or_client_is_refused() {
 async fn request_is_retried_without_canonicalize() {
     for refuses in [true, false] {
         let kdc = kdc_with_user();
-        let (service, granting) = (
-            kdc.add("kafka/b1", "q"),
-            log_in(&client("", &[&kdc]), "ann").await.unwrap(),
-        );
+        let service = kdc.add("kafka/b1", "q");
+        let granting = log_in(&client("", &[&kdc]), "ann").await.unwrap();
         let own = service.clone();
         let old_kdc = serve_udp(move |request| {
             let body = Value::read(request)
@@ -272,7 +267,9 @@ async fn request_is_retried_without_canonicalize() {
 
 #[tokio::test]
 async fn cross_realm_follows_capaths_and_referrals_and_rejects_loops() {
-    let (a, b, c) = (kdc_with_user(), TestKdc::start("B"), TestKdc::start("C"));
+    let a = kdc_with_user();
+    let b = TestKdc::start("B");
+    let c = TestKdc::start("C");
     [
         (&a, &b, "krbtgt/B"),
         (&b, &c, "krbtgt/C"),
@@ -326,7 +323,8 @@ async fn cross_realm_follows_capaths_and_referrals_and_rejects_loops() {
 /// Returns an answer to `query` with a record for each priority, target and port.
 fn srv_answer(query: &[u8], records: &[(u8, &[u8], u16)]) -> Vec<u8> {
     let mut answer = query.to_vec();
-    (answer[2], answer[7]) = (0x81, records.len() as u8);
+    answer[2] = 0x81;
+    answer[7] = records.len() as u8;
     for (priority, target, port) in records {
         let head = [
             0xc0,
@@ -362,10 +360,8 @@ async fn unconfigured_kdc_is_discovered_via_dns() {
             &[(0, &b"\x03127\x010\x010\x011\0"[..], port)][..usize::from(is_known)],
         )
     });
-    let (name_server, mut kdcs) = (
-        name_server.await,
-        client("[libdefaults]\nudp_preference_limit = 1", &[]),
-    );
+    let name_server = name_server.await;
+    let mut kdcs = client("[libdefaults]\nudp_preference_limit = 1", &[]);
     kdcs.transport.name_servers = Box::new(move || vec![name_server]);
     log_in(&kdcs, "ann").await.unwrap();
     assert_contains(

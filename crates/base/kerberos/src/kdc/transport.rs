@@ -108,7 +108,8 @@ impl Transport {
         realm: &str,
         protocols: [Protocol; 2],
     ) -> Result<Vec<KdcAttempt>, Error> {
-        let (entries, origin) = (self.config.kdcs(realm), self.config.origin());
+        let entries = self.config.kdcs(realm);
+        let origin = self.config.origin();
         let mut steps = interleave_attempts(
             entries
                 .iter()
@@ -167,13 +168,17 @@ impl Transport {
         mut steps: VecDeque<KdcAttempt>,
         request: Arc<[u8]>,
     ) -> Result<(KdcAttempt, Vec<u8>), Error> {
-        let (began, limit) = (Instant::now(), self.config.kdc_timeout);
-        let (mut running, mut tried, mut failures) = (JoinSet::new(), Vec::new(), Vec::new());
+        let began = Instant::now();
+        let limit = self.config.kdc_timeout;
+        let mut running = JoinSet::new();
+        let mut tried = Vec::new();
+        let mut failures = Vec::new();
         loop {
             steps.retain(|step| !tried.contains(step) && began.elapsed() < ATTEMPT_CUTOFF);
             if let Some(step) = steps.pop_front() {
                 tried.push(step.clone());
-                let (request, max_wait) = (request.clone(), limit / self.config.max_retries);
+                let request = request.clone();
+                let max_wait = limit / self.config.max_retries;
                 running.spawn(async move {
                     let outcome = timeout(limit, run_attempt(&step, &request, max_wait)).await;
                     (
@@ -206,7 +211,8 @@ impl Transport {
             }
         }
         failures.dedup();
-        let (failures, origin) = (format_first_items(&failures), self.config.origin());
+        let failures = format_first_items(&failures);
+        let origin = self.config.origin();
         Err(Error::with_kind(
             Kind::Transient,
             &format!(

@@ -178,7 +178,8 @@ impl Login {
         &self,
         purpose: &TicketKind,
     ) -> Result<Credential, Option<Box<Credential>>> {
-        let (now_ms, mut state) = (self.0.clock.now_ms(), self.state());
+        let now_ms = self.0.clock.now_ms();
+        let mut state = self.state();
         let held = state
             .tickets
             .get_mut(purpose)
@@ -258,7 +259,8 @@ impl Login {
             ticket: ticket.clone(),
             due_ms: due_ms.max(self.next_attempt_ms(&ticket)),
         };
-        let (now, mut state) = (self.0.clock.now_ms() / 1000, self.state());
+        let now = self.0.clock.now_ms() / 1000;
+        let mut state = self.state();
         // If the cache now belongs to another principal, drop the previous one's tickets.
         state.tickets.retain(|_, other| {
             other.ticket.client == ticket.client && now < other.ticket.times.end
@@ -377,12 +379,10 @@ impl Login {
         client: Option<&Principal>,
         old: Option<&Credential>,
     ) -> Result<Credential, Error> {
-        let (config, name, client, now) = (
-            self.0.config.clone(),
-            name.map(str::to_owned),
-            client.cloned(),
-            self.0.clock.now_ms() / 1000,
-        );
+        let config = self.0.config.clone();
+        let name = name.map(str::to_owned);
+        let client = client.cloned();
+        let now = self.0.clock.now_ms() / 1000;
         // Use a blocking thread, since a KCM daemon can take seconds to respond.
         let cached = tokio::task::spawn_blocking(move || {
             cache::read(&config, name.as_deref(), client.as_ref(), now)

@@ -17,7 +17,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let (kdc, clock) = (TestKdc::start("A"), Arc::new(ManualClock::new(1000 * HOUR)));
+        let kdc = TestKdc::start("A");
+        let clock = Arc::new(ManualClock::new(1000 * HOUR));
         kdc.realm().clock = clock.clone();
         kdc.add("ann", "p");
         kdc.add("kafka/b1", "q");

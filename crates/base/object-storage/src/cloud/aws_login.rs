@@ -92,8 +92,8 @@ impl AwsLogin {
     pub(super) fn read(settings: &mut Settings) -> Result<AwsLogin> {
         settings.check_at_most_one(&[KEYS[0], FILE, CLASS, "credentials"])?;
         if let Some((access_key_id, secret)) = settings.pair(KEYS[0], KEYS[1])? {
-            let (secret_access_key, session_token) =
-                (Secret::new(secret), settings.text(KEYS[2]).map(Secret::new));
+            let secret_access_key = Secret::new(secret);
+            let session_token = settings.text(KEYS[2]).map(Secret::new);
             return Ok(AwsLogin::new(Some(AwsCredentials {
                 access_key_id,
                 secret_access_key,

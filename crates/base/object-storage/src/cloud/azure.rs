@@ -162,10 +162,8 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
             settings.set(key, &format!("{name} in {whole}"), value)?;
         }
     }
-    let (scheme, suffix) = (
-        field("DefaultEndpointsProtocol").unwrap_or("https"),
-        field("EndpointSuffix").unwrap_or("core.windows.net"),
-    );
+    let scheme = field("DefaultEndpointsProtocol").unwrap_or("https");
+    let suffix = field("EndpointSuffix").unwrap_or("core.windows.net");
     settings.set_if_absent(
         ENDPOINT,
         &whole,
@@ -223,10 +221,8 @@ impl Azure {
                     .await?
             }
             Issuer::Federated(path) => {
-                let (kind, token) = (
-                    "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",
-                    read_file(path)?,
-                );
+                let kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+                let token = read_file(path)?;
                 self.request_entra_token(&[
                     ("client_assertion_type", kind),
                     ("client_assertion", token.as_str()),
@@ -254,13 +250,11 @@ impl Azure {
         let (tenant, client) = ids.ok_or("AZURE_TENANT_ID or AZURE_CLIENT_ID is not set")?;
         let authority = variable("AZURE_AUTHORITY_HOST")
             .unwrap_or_else(|| "https://login.microsoftonline.com".to_owned());
-        let (url, scope) = (
-            format!(
-                "{}/{tenant}/oauth2/v2.0/token",
-                authority.trim_end_matches('/')
-            ),
-            format!("{RESOURCE}.default"),
+        let url = format!(
+            "{}/{tenant}/oauth2/v2.0/token",
+            authority.trim_end_matches('/')
         );
+        let scope = format!("{RESOURCE}.default");
         let mut fields = vec![
             ("grant_type", "client_credentials"),
             ("client_id", client.as_str()),

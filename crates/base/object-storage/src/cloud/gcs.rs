@@ -107,8 +107,8 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
             parse(&text).map_err(|problem| settings.wrong(JSON, &problem))?,
         )));
     }
-    let (uses_role_credentials, wants_default) =
-        (settings.uses_role_credentials()?, settings.flag(DEFAULT)?);
+    let uses_role_credentials = settings.uses_role_credentials()?;
+    let wants_default = settings.flag(DEFAULT)?;
     if wants_default == Some(false)
         || (is_emulator && !uses_role_credentials && !settings.has(PATH))
     {

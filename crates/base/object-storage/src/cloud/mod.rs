@@ -167,7 +167,9 @@ impl Cloud {
         prefix: &str,
         mut options: PaginatedListOptions,
     ) -> Result<(Vec<Object>, Vec<String>)> {
-        let (mut objects, mut folders, mut tokens) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut objects = Vec::new();
+        let mut folders = Vec::new();
+        let mut tokens = BTreeSet::new();
         loop {
             let page = self.page(prefix, options.clone()).await?;
             objects.extend(page.result.objects.into_iter().map(object));

@@ -59,7 +59,8 @@ impl MultipartWriter {
         while let Some(ended) = self.sending.try_join_next() {
             self.note(ended)?;
         }
-        let (held_bytes, bytes) = (Arc::clone(&self.cloud.held_bytes), self.cloud.part_bytes);
+        let held_bytes = Arc::clone(&self.cloud.held_bytes);
+        let bytes = self.cloud.part_bytes;
         while held_bytes.load(Ordering::Relaxed) + bytes > TOTAL_PART_MEMORY_BYTES
             && let Some(ended) = self.sending.join_next().await
         {
@@ -74,7 +75,8 @@ impl MultipartWriter {
     }
 
     async fn begin_sending(&mut self, (part, share): (Buffer, MemoryPermit)) -> Result<()> {
-        let (cloud, path) = (Arc::clone(&self.cloud), path(&self.key)?);
+        let cloud = Arc::clone(&self.cloud);
+        let path = path(&self.key)?;
         let id = match self.id.take() {
             Some(id) => id,
             None => cloud
@@ -83,10 +85,8 @@ impl MultipartWriter {
                 .await
                 .map_err(convert_error)?,
         };
-        let (id, number) = (
-            self.id.insert(id).clone(),
-            self.sent.len() + self.sending.len(),
-        );
+        let id = self.id.insert(id).clone();
+        let number = self.sent.len() + self.sending.len();
         self.sending.spawn(async move {
             let sent = cloud
                 .api
@@ -106,11 +106,9 @@ impl MultipartWriter {
 
     /// Aborts the upload in a separate task, which outlives a cancelled caller.
     fn begin_abort(&mut self) -> Option<JoinHandle<()>> {
-        let (id, cloud, path) = (
-            self.id.take()?,
-            Arc::clone(&self.cloud),
-            path(&self.key).ok()?,
-        );
+        let id = self.id.take()?;
+        let cloud = Arc::clone(&self.cloud);
+        let path = path(&self.key).ok()?;
         let mut sending = std::mem::take(&mut self.sending);
         Some(
             tokio::runtime::Handle::try_current()

@@ -78,12 +78,12 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
 
     let mut connection = ConnectionSettings::read(settings)?;
     if let Some(ms) = settings.number("s3.api.call.attempt.timeout", 1..=i64::MAX as u64)? {
-        (connection.attempt_timeout, connection.max_timeouts) =
-            (Duration::from_millis(ms), usize::MAX);
+        connection.attempt_timeout = Duration::from_millis(ms);
+        connection.max_timeouts = usize::MAX;
     }
     if let Some(ms) = settings.number("s3.api.call.timeout", 1..=i64::MAX as u64)? {
-        (connection.call_timeout, connection.max_timeouts) =
-            (Duration::from_millis(ms), usize::MAX);
+        connection.call_timeout = Duration::from_millis(ms);
+        connection.max_timeouts = usize::MAX;
     }
     if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle")
         .filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https")))

@@ -235,12 +235,11 @@ impl Shared {
             first_pause,
             ..
         } = self.connection;
-        let (began, pauses, mut failures) = (
-            Instant::now(),
-            Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)),
-            0,
-        );
-        let (mut with_crc, mut timeouts) = (self.part_crcs.add_to(&request).await?, 0);
+        let began = Instant::now();
+        let pauses = Backoff::new(first_pause, MAX_BACKOFF.max(first_pause));
+        let mut failures = 0;
+        let mut with_crc = self.part_crcs.add_to(&request).await?;
+        let mut timeouts = 0;
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
@@ -314,7 +313,8 @@ impl Shared {
         request: &Request<Bytes>,
     ) -> Result<Response<Bytes>, Failure> {
         let signed = self.signed(request).await.map_err(Failure::Final)?;
-        let (shared, request) = (Arc::clone(self), request.clone());
+        let shared = Arc::clone(self);
+        let request = request.clone();
         threads::on_io_threads(async move { shared.exchange(&request, signed).await })
             .await
             .map_err(Failure::Final)?
@@ -448,10 +448,8 @@ impl Shared {
 
     /// Converts an error response, keeping only code and message. The rest may echo the token.
     fn refusal(&self, request: &Request<Bytes>, response: &Response<Bytes>) -> Failure {
-        let (text, status) = (
-            String::from_utf8_lossy(response.body()),
-            response.status().as_u16(),
-        );
+        let text = String::from_utf8_lossy(response.body());
+        let status = response.status().as_u16();
         let of_header = response
             .headers()
             .get("x-ms-error-code")

@@ -218,7 +218,8 @@ impl Root {
     /// Lists objects under `prefix`, stopping after `enough` objects.
     pub(super) fn list(&self, prefix: &str, enough: usize) -> Result<Vec<Object>> {
         self.check()?;
-        let (mut objects, mut unvisited) = (Vec::new(), vec![prefix.to_owned()]);
+        let mut objects = Vec::new();
+        let mut unvisited = vec![prefix.to_owned()];
         while let Some(prefix) = unvisited.pop().filter(|_| objects.len() < enough) {
             for (key, metadata) in self.entries(&prefix)? {
                 if metadata.is_dir() {

@@ -43,11 +43,9 @@ impl Directory {
         key: &str,
         work: impl FnOnce(&Root, &str) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (root, key, threads) = (
-            Arc::clone(&self.root),
-            key.to_owned(),
-            Arc::clone(&self.threads),
-        );
+        let root = Arc::clone(&self.root);
+        let key = key.to_owned();
+        let threads = Arc::clone(&self.threads);
         let running = async move {
             let permit = threads.acquire_owned().await;
             let thread = tokio::task::spawn_blocking(move || {

@@ -21,7 +21,8 @@ pub(crate) struct Profiles {
 impl Profiles {
     /// Loads both profile files, treating missing ones as empty. The credentials file wins.
     pub(crate) fn load() -> Result<Profiles, String> {
-        let (mut by_name, mut files) = (BTreeMap::<String, AwsProfile>::new(), Vec::new());
+        let mut by_name = BTreeMap::<String, AwsProfile>::new();
+        let mut files = Vec::new();
         for (name, usual, is_config) in [
             ("AWS_CONFIG_FILE", "~/.aws/config", true),
             ("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", false),
@@ -90,7 +91,8 @@ pub fn parse_aws_profiles(
     is_config: bool,
 ) -> Result<BTreeMap<String, AwsProfile>, String> {
     let mut sections = BTreeMap::<String, AwsProfile>::new();
-    let (mut section, mut indent_of_setting) = (None, None);
+    let mut section = None;
+    let mut indent_of_setting = None;
     for (number, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         let line = without_comment(whole).trim();
         let indent = whole.len() - whole.trim_start().len();
@@ -102,7 +104,8 @@ pub fn parse_aws_profiles(
         }
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
-            (section, indent_of_setting) = (Some(sections.entry(name).or_default()), None);
+            section = Some(sections.entry(name).or_default());
+            indent_of_setting = None;
             continue;
         }
         let (Some(section), Some((key, value))) = (section.as_mut(), line.split_once('=')) else {

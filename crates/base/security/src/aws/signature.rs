@@ -55,11 +55,9 @@ impl Signer<'_> {
         added.extend(self.session_token("x-amz-security-token"));
         request.headers.extend(added.clone());
         request.headers.sort_unstable();
-        let (credential, names, signature) = (
-            self.credential(),
-            signed_header_names(&request.headers),
-            self.signature(&request),
-        );
+        let credential = self.credential();
+        let names = signed_header_names(&request.headers);
+        let signature = self.signature(&request);
         added.push((
             "authorization",
             format!(

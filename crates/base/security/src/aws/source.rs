@@ -139,7 +139,8 @@ impl Source {
     }
 
     pub(crate) fn from_profile(profiles: &Profiles, name: &str) -> Result<Source, String> {
-        let (mut name, mut roles) = (name.to_owned(), Vec::new());
+        let mut name = name.to_owned();
+        let mut roles = Vec::new();
         for _ in 0..MAX_PROFILE_CHAIN {
             let profile = profiles.get(&name).ok_or_else(|| {
                 format!(

@@ -155,7 +155,8 @@ impl Sts {
     }
 
     fn signed(&self, form: Form, credentials: &AwsCredentials) -> Form {
-        let (url, body) = (&self.endpoint.url, form.body());
+        let url = &self.endpoint.url;
+        let body = form.body();
         let headers = vec![
             ("host", http::authority(url).to_owned()),
             ("content-type", FORM_TYPE.to_owned()),

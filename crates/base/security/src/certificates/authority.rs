@@ -183,7 +183,8 @@ pub(crate) fn parameters(
             .map(|host| (*host).to_owned())
             .collect::<Vec<_>>(),
     )?;
-    (parameters.not_before, parameters.not_after) = (time(validity.from_ms), time(validity.to_ms));
+    parameters.not_before = time(validity.from_ms);
+    parameters.not_after = time(validity.to_ms);
     parameters.distinguished_name = distinguished_name(subject).ok_or_else(|| {
         CertificatesError(format!(
             "{subject} is not a subject like CN=alice,O=Example"

@@ -184,7 +184,8 @@ impl Directory {
             return Ok(());
         };
 
-        let (mut instances, suffix) = (state.instances.clone(), format!(" {node_id}"));
+        let mut instances = state.instances.clone();
+        let suffix = format!(" {node_id}");
         instances.retain(|key, _| !key.ends_with(&suffix));
         for (name, url) in &services {
             instances.insert(format!("{name}{suffix}"), url.clone());
@@ -193,7 +194,8 @@ impl Directory {
             return Ok(());
         }
 
-        (state.services, state.instances) = (services, instances);
+        state.services = services;
+        state.instances = instances;
         write_folder(&self.path, vec![(STATE_FILE, state.to_json())])?;
         state.passwords.iter().try_for_each(|(user, password)| {
             write_folder(
@@ -244,10 +246,8 @@ impl Directory {
     }
 
     fn revoke(&mut self, holder: &str) -> Result<(), CertificatesError> {
-        let (has_certificate, is_user) = (
-            self.state.ledger.revoke(holder),
-            self.state.passwords.remove(holder).is_some(),
-        );
+        let has_certificate = self.state.ledger.revoke(holder);
+        let is_user = self.state.passwords.remove(holder).is_some();
         if has_certificate || is_user {
             if holder != NODE_USER {
                 self.state

@@ -158,7 +158,8 @@ fn truststore(state: &State) -> String {
 
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
-    let (password, truststore) = (password.expose(), truststore(state));
+    let password = password.expose();
+    let truststore = truststore(state);
 
     let mut instances: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (key, url) in state.services.iter().chain(&state.instances) {
@@ -192,12 +193,11 @@ pub(super) fn user_files(
     issued: &Issued,
     state: &State,
 ) -> Files {
-    let (with_password, truststore) = (client_properties(state, user, password), truststore(state));
-    let (folder, password, authority) = (
-        folder.display(),
-        password.expose(),
-        state.authority.certificate(),
-    );
+    let with_password = client_properties(state, user, password);
+    let truststore = truststore(state);
+    let folder = folder.display();
+    let password = password.expose();
+    let authority = state.authority.certificate();
     let [chain, key] = [issued.certificate.as_str(), issued.key.expose()].map(indent_pem);
     let with_certificate = format!(
         "{OVERWRITE_NOTICE}

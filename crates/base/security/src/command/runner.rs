@@ -106,7 +106,8 @@ impl Runner {
             return Ok(run.clone());
         }
         let (sender, run) = watch::channel(None);
-        let (command, limit) = (words.to_vec(), self.limit);
+        let command = words.to_vec();
+        let limit = self.limit;
         let wait = move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -171,7 +172,8 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let mut child = command
         .spawn()
         .map_err(|error| spawn_error_message(words, &error))?;
-    let (mut output, mut errors) = (Vec::new(), Vec::new());
+    let mut output = Vec::new();
+    let mut errors = Vec::new();
     let pipes = (child.stdout.take(), child.stderr.take());
     let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
     let work = async {

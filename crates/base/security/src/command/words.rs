@@ -11,7 +11,9 @@ pub fn split_command(line: &str) -> Result<Vec<String>, String> {
              'COMMAND'"
         )
     };
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut chars = line.chars().peekable();
     while let Some(next) = chars.next() {
         match (quote, next) {

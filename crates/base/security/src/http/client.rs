@@ -112,7 +112,8 @@ impl HttpClient {
     }
 
     pub(super) fn from_connector(connector: Connector, limits: Limits) -> HttpClient {
-        let (connector, mut builder) = (Arc::new(connector), Client::builder(TokioExecutor::new()));
+        let connector = Arc::new(connector);
+        let mut builder = Client::builder(TokioExecutor::new());
         builder
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -203,7 +204,8 @@ impl ClientInner {
                 return Err(HttpErrorKind::Unreachable.with_message("no connection yet"));
             }
         };
-        let (began, limit) = (Instant::now(), self.limits.response_timeout);
+        let began = Instant::now();
+        let limit = self.limits.response_timeout;
         let mut extras = Extensions::new();
         if tracks_progress && let Some(connected) = &*connection.connection_metadata() {
             connected.get_extras(&mut extras);

@@ -78,7 +78,8 @@ impl Endpoint {
     }
 
     async fn fetch_with_retries(&self, form: Option<&Form>) -> Result<String, String> {
-        let (began, mut failures) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut failures = 0;
         let RetryPolicy {
             first_backoff,
             max_backoff,

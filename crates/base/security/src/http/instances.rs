@@ -82,7 +82,8 @@ impl Instances {
             requests.push(own);
         }
 
-        let (mut kind, mut messages) = (HttpErrorKind::Unreachable, Vec::new());
+        let mut kind = HttpErrorKind::Unreachable;
+        let mut messages = Vec::new();
         let mut last_response = None;
         for (index, outcome) in self
             .try_each(send, &requests, request.method().is_safe())
@@ -107,13 +108,15 @@ impl Instances {
         requests: &[Request<Bytes>],
         is_repeatable: bool,
     ) -> Vec<(usize, Outcome<Body>)> {
-        let (first, count) = (self.current(), requests.len());
+        let first = self.current();
+        let count = requests.len();
         let mut turns: VecDeque<_> = (first..count)
             .chain(0..first)
             .map(|index| (index, count > 1))
             .collect();
 
-        let (mut outcomes, mut has_response) = (Vec::new(), false);
+        let mut outcomes = Vec::new();
+        let mut has_response = false;
         while let Some((index, is_limited)) = turns.pop_front() {
             let mut request = requests[index].clone();
             if is_limited {

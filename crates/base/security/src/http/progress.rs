@@ -33,7 +33,9 @@ impl SendProgress {
 
     /// Returns once no byte has been written or acknowledged for `limit`.
     pub(super) async fn stalled(&self, limit: Duration) {
-        let (ports, mut last, mut unchanged) = (self.ports, None, 0);
+        let ports = self.ports;
+        let mut last = None;
+        let mut unchanged = 0;
         while unchanged < SAMPLES_PER_TIMEOUT {
             tokio::time::sleep(limit / SAMPLES_PER_TIMEOUT).await;
             let queued = tokio::task::spawn_blocking(move || send_queue_bytes(ports))

@@ -207,7 +207,8 @@ impl SigningKey {
     }
 
     pub(super) fn sign(&self, header: &Value, claims: &Value) -> Result<Secret, String> {
-        let (signed, random) = (jwt::signed_part(header, claims), SystemRandom::new());
+        let signed = jwt::signed_part(header, claims);
+        let random = SystemRandom::new();
         let signature = match self {
             SigningKey::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];

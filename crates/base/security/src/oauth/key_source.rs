@@ -107,7 +107,8 @@ async fn refresh(
     reload: Arc<Notify>,
     keys: watch::Sender<(Jwks, Instant)>,
 ) {
-    let (interval, pause) = (timing.interval, timing.pause.min(timing.interval));
+    let interval = timing.interval;
+    let pause = timing.pause.min(timing.interval);
     let mut wait = interval;
     loop {
         let _ = timeout(wait, reload.notified()).await;

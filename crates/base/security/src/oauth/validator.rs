@@ -116,10 +116,8 @@ impl Validator {
         if has_source || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Ok(());
         }
-        let (handler, class) = (
-            settings.prefixed(SERVER_HANDLER.key),
-            java_class::full_name(UNSECURED_VALIDATOR),
-        );
+        let handler = settings.prefixed(SERVER_HANDLER.key);
+        let class = java_class::full_name(UNSECURED_VALIDATOR);
         Err(SettingError(format!(
             "OAUTHBEARER needs the issuer's keys: set {JWKS_URL} (or, to accept unsigned tokens in \
              a test, {handler}={class})"

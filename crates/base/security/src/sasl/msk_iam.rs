@@ -153,10 +153,8 @@ impl MskIam {
         now_ms: i64,
     ) -> Result<NameValuePairs, String> {
         let credentials = &self.credentials(now_ms).await?;
-        let (query, headers) = (
-            vec![("Action", "kafka-cluster:Connect".to_owned())],
-            vec![("host", host.to_owned())],
-        );
+        let query = vec![("Action", "kafka-cluster:Connect".to_owned())];
+        let headers = vec![("host", host.to_owned())];
         let request = SignedRequest {
             method: "GET",
             path: "/",

@@ -96,10 +96,9 @@ impl PasswordCommand {
             .lines()
             .next()
             .filter(|line| !line.is_empty());
-        let (user, password) = (
-            self.user.clone(),
-            Secret::new(line.ok_or_else(|| self.command.printed("no password in its first line"))?),
-        );
+        let user = self.user.clone();
+        let password =
+            Secret::new(line.ok_or_else(|| self.command.printed("no password in its first line"))?);
         let value = match self.scram {
             Some(mechanism) => Password::Scram(Arc::new(ScramClient::new(
                 mechanism,

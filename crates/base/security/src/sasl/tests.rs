@@ -145,10 +145,8 @@ async fn unknown_user_and_wrong_password_differ_only_in_the_log() {
             attempt(NAME_WITH_SPECIAL_CHARS, "pencil").await,
             Ok(Login::from_user(NAME_WITH_SPECIAL_CHARS))
         );
-        let (wrong, unknown) = (
-            attempt("user", "pen").await.unwrap_err(),
-            attempt("a\nb", "pencil").await.unwrap_err(),
-        );
+        let wrong = attempt("user", "pen").await.unwrap_err();
+        let unknown = attempt("a\nb", "pencil").await.unwrap_err();
         assert_eq!(wrong.told, unknown.told);
         assert_eq!(
             [wrong.reason, unknown.reason],

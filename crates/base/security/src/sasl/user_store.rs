@@ -157,10 +157,8 @@ impl UserStore {
             std::hint::black_box(self.credential(user, password));
             return None;
         }
-        let (fingerprint, last) = (
-            self.fingerprint(user, password),
-            self.verified.lock().get(user).cloned(),
-        );
+        let fingerprint = self.fingerprint(user, password);
+        let last = self.verified.lock().get(user).cloned();
         if last.is_some_and(|(key, known)| {
             known == fingerprint
                 && stored

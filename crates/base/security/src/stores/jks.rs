@@ -33,11 +33,9 @@ fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
     input.try_get_u32().ok().filter(|version| *version == 2)?;
     let mut store = Store::default();
     for _ in 0..input.try_get_u32().ok()? {
-        let (kind, _alias, _created) = (
-            input.try_get_u32().ok()?,
-            read_length_prefixed(input, 2)?,
-            input.try_get_i64().ok()?,
-        );
+        let kind = input.try_get_u32().ok()?;
+        let _alias = read_length_prefixed(input, 2)?;
+        let _created = input.try_get_i64().ok()?;
         match kind {
             KEY_ENTRY => {
                 let key = StoredKey::Encrypted(read_length_prefixed(input, 4)?.to_vec());

@@ -47,7 +47,8 @@ pub(crate) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError>
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
-    let (mut key, mut trusted) = (None, Vec::new());
+    let mut key = None;
+    let mut trusted = Vec::new();
     for (label, body) in blocks(bytes)? {
         let decode = || decode(&body);
         if label.ends_with("CERTIFICATE") {

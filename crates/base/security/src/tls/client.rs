@@ -47,7 +47,8 @@ struct LoadedConfig {
 
 impl LoadedConfig {
     fn install(&mut self, material: TlsStores) -> Result<(), SettingError> {
-        (self.trust, self.config) = (material.trust_for_peers()?, None);
+        self.trust = material.trust_for_peers()?;
+        self.config = None;
         self.material = material;
         Ok(())
     }

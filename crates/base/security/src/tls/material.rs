@@ -53,7 +53,8 @@ const TRUSTSTORE_LOADER: StoreLoader<Option<Arc<Trust>>> = StoreLoader {
 
 impl<T> StoreLoader<T> {
     fn load_store(&self, sources: &RawStore<'_>) -> Result<LoadedStore<T>, SettingError> {
-        let (fingerprint, is_reloadable) = (sources.fingerprint(), sources.is_reloadable());
+        let fingerprint = sources.fingerprint();
+        let is_reloadable = sources.is_reloadable();
         Ok(LoadedStore {
             content: (self.decode)(sources)?,
             warning: sources.warning(),
@@ -77,10 +78,8 @@ impl<T> StoreLoader<T> {
 
 impl TlsStores {
     pub(super) fn read(settings: &Settings) -> Result<TlsStores, SettingError> {
-        let (keys, trust) = (
-            RawStore::read_keystore(settings)?,
-            RawStore::read_truststore(settings)?,
-        );
+        let keys = RawStore::read_keystore(settings)?;
+        let trust = RawStore::read_truststore(settings)?;
         Ok(TlsStores {
             keys: KEYSTORE_LOADER.load_store(&keys)?,
             trust: TRUSTSTORE_LOADER.load_store(&trust)?,
@@ -128,12 +127,11 @@ impl TlsStores {
         settings: &Settings,
         check: impl Fn(&TlsStores) -> Result<(), SettingError>,
     ) -> ReloadResult {
-        let (keys, trust) = (
-            KEYSTORE_LOADER.changed(&self.keys, settings),
-            TRUSTSTORE_LOADER.changed(&self.trust, settings),
-        );
+        let keys = KEYSTORE_LOADER.changed(&self.keys, settings);
+        let trust = TRUSTSTORE_LOADER.changed(&self.trust, settings);
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
-        let (keys, trust) = (keys.ok().flatten(), trust.ok().flatten());
+        let keys = keys.ok().flatten();
+        let trust = trust.ok().flatten();
         let candidates = [
             keys.clone()
                 .zip(trust.clone())

@@ -198,13 +198,11 @@ impl ServerTls {
     }
 
     fn load_changes(&self, settings: &Settings) -> Result<Option<TlsStores>, SettingError> {
-        let (old, duties) = (
-            self.material(),
-            TlsUsage {
-                serves: true,
-                ..TlsUsage::default()
-            },
-        );
+        let old = self.material();
+        let duties = TlsUsage {
+            serves: true,
+            ..TlsUsage::default()
+        };
         old.reload_stores(settings, |new| {
             self.check_change(new, settings)
                 .and_then(|()| duties.check_change(&old, new, settings))
@@ -361,10 +359,8 @@ impl LoadedConfigs {
             }
             Arc::new(config)
         };
-        let (config, with_all_groups) = (
-            build(&protocols.with_fast_key_exchanges()),
-            build(protocols),
-        );
+        let config = build(&protocols.with_fast_key_exchanges());
+        let with_all_groups = build(protocols);
         Ok(LoadedConfigs {
             config,
             with_all_groups,

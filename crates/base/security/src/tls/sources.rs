@@ -386,7 +386,8 @@ fn check_type_and_password(
     store: &str,
     is_set: bool,
 ) -> Result<(), SettingError> {
-    let (kind, password) = (format!("ssl.{store}.type"), format!("ssl.{store}.password"));
+    let kind = format!("ssl.{store}.type");
+    let password = format!("ssl.{store}.password");
     if let Some(other) = settings
         .text(&kind)
         .filter(|kind| !["JKS", "PKCS12", "PEM"].contains(&kind.to_uppercase().as_str()))

@@ -43,7 +43,8 @@ impl TlsUsage<'_> {
         own: &TlsStores,
         other_voters: usize,
     ) -> Result<Option<String>, SettingError> {
-        let (keys, trust) = (&own.keys.content, own.trust_for_peers()?);
+        let keys = &own.keys.content;
+        let trust = own.trust_for_peers()?;
         // A node with a self-signed certificate only needs to trust its peers' certificates.
         let is_pinned = keys
             .0
@@ -90,7 +91,8 @@ impl TlsUsage<'_> {
             self.check_new_keys(old, new, settings)?;
         }
         if self.is_between_nodes {
-            let (old_trust, new_trust) = (old.trust_for_peers()?, new.trust_for_peers()?);
+            let old_trust = old.trust_for_peers()?;
+            let new_trust = new.trust_for_peers()?;
             // Even if the node is only a client, test its certificate in place of the controllers'.
             let sides = [Side::Server]
                 .into_iter()
@@ -131,7 +133,8 @@ impl TlsUsage<'_> {
         new: &TlsStores,
         settings: &Settings,
     ) -> Result<(), SettingError> {
-        let (old_keys, new_keys) = (&*old.keys.content, &*new.keys.content);
+        let old_keys = &*old.keys.content;
+        let new_keys = &*new.keys.content;
         let refuse =
             |problem: String| SettingError(format!("the new keystore would not work: {problem}"));
         if self.serves || self.is_known_by_subject {
@@ -363,7 +366,8 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
 fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), SettingError> {
     const DN: &str = "ssl.allow.dn.changes";
     const SAN: &str = "ssl.allow.san.changes";
-    let (allows_dn, allows_san) = (settings.boolean(DN, false)?, settings.boolean(SAN, false)?);
+    let allows_dn = settings.boolean(DN, false)?;
+    let allows_san = settings.boolean(SAN, false)?;
     let refuse = |problem: String, key: &str| {
         Err(SettingError(format!(
             "the new keystore {problem}: that needs a restart, or {key}=true"

@@ -195,7 +195,8 @@ impl<'a> GeneralName<'a> {
     fn is_within(self, base: GeneralName<'_>) -> Option<bool> {
         match self.form {
             DNS => {
-                let (name, base) = (self.text()?, base.text()?);
+                let name = self.text()?;
+                let base = base.text()?;
                 Some(matches_domain(&name, &base) || name.ends_with(&format!(".{base}")))
             }
             EMAIL => matches_mailbox(&self.text()?, &base.text()?),

@@ -58,10 +58,8 @@ pub(crate) fn check(
 
 /// Matches `host` against a certificate name. A wildcard matches only within the first label.
 pub(super) fn matches(template: &str, host: &str) -> bool {
-    let (template, host) = (
-        template.to_ascii_lowercase(),
-        host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase(),
-    );
+    let template = template.to_ascii_lowercase();
+    let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
     match template.split_once('*') {
         Some((before, after)) if !before.contains('.') && after.contains('.') => host
             .strip_prefix(before)

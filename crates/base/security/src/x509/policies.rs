@@ -22,10 +22,8 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
     let mut expected = BTreeSet::from([ANY_POLICY_OID]);
     let [mut until_required, mut until_no_mapping, mut until_no_any] = [u32::MAX; 3];
     for (at, certificate) in path.iter().enumerate().rev() {
-        let (policies, is_renewal) = (
-            &certificate.extensions.policies,
-            at > 0 && certificate.is_self_issued(),
-        );
+        let policies = &certificate.extensions.policies;
+        let is_renewal = at > 0 && certificate.is_self_issued();
         let is_expected =
             |policy: &[u8]| expected.contains(policy) || expected.contains(ANY_POLICY_OID);
         let mut held: BTreeSet<&[u8]> = policies

@@ -66,11 +66,10 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
         gone => gone?,
     };
     let (own, theirs) = UnixStream::pair()?;
-    let (input, mut space) = (
-        io::stdin(),
-        [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))],
-    );
-    let (passed, mut control) = ([input.as_fd()], SendAncillaryBuffer::new(&mut space));
+    let input = io::stdin();
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let passed = [input.as_fd()];
+    let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&passed));
     rustix::net::sendmsg(
         &own,
@@ -195,7 +194,8 @@ fn run(colocated: &ColocatedService, format: LogFormat, node: &UnixStream) -> an
 
 async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Result<()> {
     let (reports, mut waiting) = mpsc::unbounded_channel::<Report>();
-    let ((start, started), (stop, mut stopped)) = (oneshot::channel(), oneshot::channel());
+    let (start, started) = oneshot::channel();
+    let (stop, mut stopped) = oneshot::channel();
     let _ = NODE.set(node.try_clone()?);
     let socket = node.try_clone()?;
     socket.set_nonblocking(true)?;
@@ -245,7 +245,8 @@ async fn handle_commands(
     mut start: Option<oneshot::Sender<Box<ServiceContext>>>,
     mut stop: Option<oneshot::Sender<()>>,
 ) {
-    let (mut commands, mut told) = (commands.lines(), 0);
+    let mut commands = commands.lines();
+    let mut told = 0;
     loop {
         let line = tokio::select! {
             line = commands.next_line() => line,

@@ -118,7 +118,8 @@ impl ServiceContext {
         else {
             return Ok(None);
         };
-        let (mut users, mut client) = (Users::default(), client.clone());
+        let mut users = Users::default();
+        let mut client = client.clone();
         client.insert(
             "bootstrap.servers".to_owned(),
             self.bootstrap_servers.clone(),

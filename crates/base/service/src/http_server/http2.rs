@@ -68,7 +68,8 @@ pub(super) async fn open(
     }
     let mut start = vec![0; 4];
     stream.read_exact(&mut start).await?;
-    let (is_http2, (reader, writer)) = (PREFACE.starts_with(&start), stream.into_split());
+    let is_http2 = PREFACE.starts_with(&start);
+    let (reader, writer) = stream.into_split();
     Ok(NegotiatedConnection {
         stream: Box::new(join(io::Cursor::new(start).chain(reader), writer)),
         is_encrypted: false,

@@ -331,8 +331,9 @@ impl Server {
         let service = || {
             service_fn(|request| {
                 client.has_asked.store(true, Ordering::Relaxed);
-                let (server, client, first) =
-                    (Arc::clone(&self), Arc::clone(&client), first.lock().take());
+                let server = Arc::clone(&self);
+                let client = Arc::clone(&client);
+                let first = first.lock().take();
                 async move {
                     let response = match first {
                         Some(admitted) => server.call(admitted).await,
@@ -365,7 +366,8 @@ impl Server {
             let Some(upgraded) = self.step(address, &client.slot, upgrading).await else {
                 return;
             };
-            (stream, *admitted.request.version_mut()) = (upgraded, Version::HTTP_2);
+            stream = upgraded;
+            *admitted.request.version_mut() = Version::HTTP_2;
             *first.lock() = Some(admitted);
         }
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());

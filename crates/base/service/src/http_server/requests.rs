@@ -105,8 +105,10 @@ impl Server {
     }
 
     async fn guard(&self, mut request: Request<Incoming>, client: &Client) -> Response<Bytes> {
-        let (method, path) = (request.method(), request.uri().path());
-        let (listed, is_probe) = (self.api.rules(method, path), endpoint::is_probe(path));
+        let method = request.method();
+        let path = request.uri().path();
+        let listed = self.api.rules(method, path);
+        let is_probe = endpoint::is_probe(path);
         let is_for_operators = listed.is_none() && (is_probe || path == endpoint::METRICS);
         let rules = match listed {
             Some(rules) => rules,
@@ -308,16 +310,15 @@ impl Server {
             memory,
         }: AdmittedRequest,
     ) -> Response<Bytes> {
-        let (caller, lease) = (
-            Caller::from_request(&request),
-            request.extensions().get::<BusyGuard>().cloned(),
-        );
+        let caller = Caller::from_request(&request);
+        let lease = request.extensions().get::<BusyGuard>().cloned();
         let mut response = if effect == Effect::Reads {
             let response = self.api.answer(request).await;
             audit_result(&caller, effect, response.status());
             self.counted(&caller, response)
         } else {
-            let (api, lease) = (Arc::clone(&self.api), lease.clone());
+            let api = Arc::clone(&self.api);
+            let lease = lease.clone();
             let answering = tokio::spawn(async move {
                 let _held = (memory, lease);
                 let response = api.answer(request).await;
@@ -376,7 +377,8 @@ impl Server {
         if body.size_hint().lower() > limit as u64 {
             return Err(too_large());
         }
-        let (mut bytes, mut memory) = (Vec::new(), None::<Share>);
+        let mut bytes = Vec::new();
+        let mut memory = None::<Share>;
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| {
                 (

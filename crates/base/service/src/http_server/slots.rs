@@ -70,8 +70,8 @@ impl ConnectionSlots {
                 let mut occupants = self.occupants.lock();
                 let is_full = occupants.by_number.len() >= self.limit;
                 if !is_full && occupants.unauthenticated < self.max_unauthenticated {
-                    let (number, (wait_for_eviction, told)) =
-                        (occupants.next, watch::channel(false));
+                    let number = occupants.next;
+                    let (wait_for_eviction, told) = watch::channel(false);
                     let holder = ClientKey::from_address(address);
                     occupants.by_number.insert(
                         number,
@@ -205,7 +205,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn evicts_oldest_idle_connection_of_busiest_address() {
-        let (pool, mut held) = (ConnectionSlots::new(5, 5), Vec::new());
+        let pool = ConnectionSlots::new(5, 5);
+        let mut held = Vec::new();
         for address in ["10.0.0.1", "10.0.0.1", "10.0.0.2", "10.0.0.1", "10.0.0.1"] {
             held.push(pool.take(address.parse().unwrap()).await);
             tokio::time::advance(EVICTION_GRACE_PERIOD).await;

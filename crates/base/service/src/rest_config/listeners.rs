@@ -103,7 +103,8 @@ pub fn localhost_listener(properties: &BTreeMap<String, String>, port: u16) -> S
             .map(|value| value.to_ascii_lowercase())
             .unwrap_or_default()
     };
-    let (urls, protocols) = (lower("listeners"), lower("listener.protocol.map"));
+    let urls = lower("listeners");
+    let protocols = lower("listener.protocol.map");
     let mut names = urls
         .split(',')
         .filter_map(|url| url.split_once("://"))
@@ -268,7 +269,8 @@ fn tls_settings(mut properties: BTreeMap<String, String>) -> anyhow::Result<Sett
             .map(|value| value.trim().to_ascii_lowercase())
             .filter(|value| !value.is_empty())
     };
-    let (new, old) = (take("ssl.client.authentication"), take("ssl.client.auth"));
+    let new = take("ssl.client.authentication");
+    let old = take("ssl.client.auth");
     let client_auth = match new.or(old).as_deref() {
         None | Some("none" | "false") => "none",
         Some("requested") => "requested",

@@ -117,7 +117,8 @@ impl Observations {
     /// and at most the highest bound.
     pub fn quantile(&self, quantile: f64) -> f64 {
         let rank = quantile * self.count() as f64;
-        let (mut lower, mut below) = (0.0, 0);
+        let mut lower = 0.0;
+        let mut below = 0;
         for (upper, count) in self.cumulative() {
             if count > below && count as f64 >= rank {
                 let share = (rank - below as f64) / (count - below) as f64;
@@ -127,7 +128,8 @@ impl Observations {
                     lower
                 };
             }
-            (lower, below) = (upper, count);
+            lower = upper;
+            below = count;
         }
         0.0
     }

@@ -59,7 +59,9 @@ pub fn place(
     replication_factor: i16,
     random: &mut Random,
 ) -> Result<Vec<Vec<i32>>, String> {
-    let (mut racks, mut total, mut unfenced) = (Vec::<Rack>::new(), 0usize, 0usize);
+    let mut racks = Vec::<Rack>::new();
+    let mut total = 0usize;
+    let mut unfenced = 0usize;
     for broker in brokers {
         let index = match racks.iter().position(|rack| rack.name == broker.rack) {
             Some(index) => index,
@@ -106,7 +108,8 @@ pub fn place(
     }
     let mut offset = random.below(racks.len() as u64) as usize;
     // Differs: the round counter is never reset, so broker lists always detect a new round.
-    let (mut round, mut since_shuffle) = (0, 0);
+    let mut round = 0;
+    let mut since_shuffle = 0;
     let mut placements = Vec::with_capacity(partitions);
     for _ in 0..partitions {
         // Reshuffle after one partition per broker, or the placement would repeat.

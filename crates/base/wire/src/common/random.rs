@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_sequence() {
-        let (mut a, mut b) = (Random::new(7), Random::new(7));
+        let mut a = Random::new(7);
+        let mut b = Random::new(7);
         assert!((0..100).all(|_| a.next_u64() == b.next_u64()));
         assert_ne!(Random::new(7).next_u64(), Random::new(8).next_u64());
     }

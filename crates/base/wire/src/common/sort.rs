@@ -72,7 +72,8 @@ mod tests {
             let mut expected: Vec<(u32, u32)> = (0..len)
                 .map(|index| (digits / 5_u32.pow(index) % 5, index))
                 .collect();
-            let (mut by_key, mut by_cached_key) = (expected.clone(), expected.clone());
+            let mut by_key = expected.clone();
+            let mut by_cached_key = expected.clone();
             expected.sort_unstable();
             by_key.shared_sort_by_key(|item| item.0);
             by_cached_key.shared_sort_by_cached_key(|item| item.0);

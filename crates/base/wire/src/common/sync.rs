@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn locks_are_usable_after_their_holder_panics() {
-        let (mutex, rw_lock) = (Mutex::new(1), RwLock::new(2));
+        let mutex = Mutex::new(1);
+        let rw_lock = RwLock::new(2);
         let result = std::panic::catch_unwind(|| {
             let _guards = (mutex.lock(), rw_lock.write());
             std::panic::panic_any(mutex.try_lock().is_none() && rw_lock.try_read().is_none());

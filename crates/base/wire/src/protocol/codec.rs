@@ -473,7 +473,8 @@ impl Writer {
     /// Returns the parts in order.
     pub fn finish(self) -> Vec<Chunk> {
         let mut copied = Bytes::from(self.copied);
-        let (mut parts, mut at) = (Vec::with_capacity(2 * self.referenced.len() + 1), 0);
+        let mut parts = Vec::with_capacity(2 * self.referenced.len() + 1);
+        let mut at = 0;
         for (place, chunk) in self.referenced {
             if at < place {
                 parts.push(Chunk::Bytes(copied.slice(at..place)));

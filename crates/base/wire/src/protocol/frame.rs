@@ -87,7 +87,8 @@ pub fn encode_response<M: Message>(
 /// decodes only the header's fixed part, so that the caller can name the key.
 pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, DecodeError> {
     let mut ahead = reader.clone();
-    let (key, version) = (ahead.i16()?, ahead.i16()?);
+    let key = ahead.i16()?;
+    let version = ahead.i16()?;
     let header_version = Api::from_code(key).map_or(1, |key| key.request_header_version(version));
     RequestHeader::decode(reader, header_version)
 }

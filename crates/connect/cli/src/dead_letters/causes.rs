@@ -79,17 +79,14 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
-            let (mut stage, mut message) = (
-                header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it)),
-                error_message(record),
-            );
+            let mut stage =
+                header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it));
+            let mut message = error_message(record);
             let mut key = (stage.clone(), without_numbers(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
-                (key, stage, message) = (
-                    Default::default(),
-                    MISSING.to_owned(),
-                    format!("other causes, such as: {message}"),
-                );
+                key = Default::default();
+                stage = MISSING.to_owned();
+                message = format!("other causes, such as: {message}");
             }
             let count = causes.get(&key).map_or(0, |cause| cause.count) + 1;
             let (first, last) = causes
@@ -149,12 +146,10 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
     table.print(session)?;
     if session.format() == Format::Table && !session.quiet() {
         std::io::Write::flush(&mut session.out)?;
-        let (
-            topic,
-            Cause {
-                partition, offset, ..
-            },
-        ) = (shell_word(&queue.topic), first);
+        let topic = shell_word(&queue.topic);
+        let Cause {
+            partition, offset, ..
+        } = first;
         let connection = session.connection_flags();
         session.warn(format_args!(
             "to see one: ottla consume {topic} --partition {partition} --offset {offset} \

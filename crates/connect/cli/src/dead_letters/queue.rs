@@ -115,7 +115,8 @@ impl Queue {
         admin: Admin,
         consumer: Consumer,
     ) -> anyhow::Result<Queue> {
-        let (connector, topic) = (json_str(&info["name"]), dead_letter_topic(info)?.to_owned());
+        let connector = json_str(&info["name"]);
+        let topic = dead_letter_topic(info)?.to_owned();
         let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 (String::new(), Vec::new())
@@ -167,7 +168,8 @@ impl Queue {
 
     /// Returns the next dead letters, or `None` at the end. In a shared queue, skips other sinks'.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<ConsumerRecord>>> {
-        let (began, limit) = (Instant::now(), self.admin.cluster().call_timeout());
+        let began = Instant::now();
+        let limit = self.admin.cluster().call_timeout();
         loop {
             for partition in std::mem::take(&mut self.unread) {
                 match self.consumer.position(&partition).await? < self.ends[&partition] {

@@ -220,7 +220,8 @@ pub(crate) async fn resend(
     client: &Client,
     connector: &str,
 ) -> anyhow::Result<Exit> {
-    let (to_topic, is_dry) = (options.value("to-topic")?, options.has("dry-run"));
+    let to_topic = options.value("to-topic")?;
+    let is_dry = options.has("dry-run");
     let mut queue = Queue::open(session, options, client, connector).await?;
     let (mut plan, omitted) = plan_resend(&mut queue, to_topic).await?;
     omitted.warnings().for_each(|message| session.warn(message));
@@ -330,11 +331,9 @@ async fn count_by_topic(
     queue: &mut Queue,
     to_topic: Option<&str>,
 ) -> anyhow::Result<(ResendPlan, OmittedRecords)> {
-    let (mut plan, mut omitted, mut seen) = (
-        ResendPlan::new(),
-        OmittedRecords::default(),
-        Deduplicator::default(),
-    );
+    let mut plan = ResendPlan::new();
+    let mut omitted = OmittedRecords::default();
+    let mut seen = Deduplicator::default();
     queue.rewind(true).await?;
     while let Some(records) = queue.next().await? {
         for record in records.iter().filter(|record| !seen.is_repeat(record)) {

@@ -158,13 +158,11 @@ impl RegistryConverter {
             (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
             _ => registry::text(self.schema_type, schema.map(Arc::as_ref), self.options)?,
         };
-        let (weight, key) = (
-            text.len(),
-            (
-                topic.to_owned(),
-                schema.and_then(|schema| schema.name.clone()),
-                text,
-            ),
+        let weight = text.len();
+        let key = (
+            topic.to_owned(),
+            schema.and_then(|schema| schema.name.clone()),
+            text,
         );
         let target = match self.by_text.get(&key) {
             Some(target) => target.clone(),

@@ -183,10 +183,8 @@ async fn the_ledger_has_the_nulls_and_types_that_protobuf_loses() {
     let mut converter =
         super::converter::new(SchemaType::Protobuf, &config.expect("a config"), false)
             .expect("a converter");
-    let (int, day) = (
-        Schema::shared(Type::Int32, true),
-        Schema::new(Type::Int32).with_name("io.debezium.time.Date"),
-    );
+    let int = Schema::shared(Type::Int32, true);
+    let day = Schema::new(Type::Int32).with_name("io.debezium.time.Date");
     let schema = SchemaRef::new(Schema::structure(vec![
         Field::new("plain", int.clone()),
         Field::new("kept", int),

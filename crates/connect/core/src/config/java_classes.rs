@@ -72,7 +72,8 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
     let names: Vec<String> = super::layout::list_values(properties, PROVIDERS_KEY)
         .map(str::to_owned)
         .collect();
-    let (mut kept, mut lacking) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut lacking = Vec::new();
     for name in names {
         let key = format!("{PROVIDERS_KEY}.{name}.class");
         let class = properties

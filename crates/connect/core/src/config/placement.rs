@@ -96,14 +96,10 @@ fn validate_config_offline(
     plugins: &Plugins,
     resolved: &ResolvedConfig,
 ) -> Result<ConfigInfos> {
-    let (mut infos, plugin) = (
-        validate_offline(worker, plugins, resolved)?,
-        find_connector_plugin(plugins, &resolved.properties)?,
-    );
-    let (definition, mut adapted) = (
-        (plugin.config_def)(),
-        AdaptedConfig::new(plugins, plugin, &resolved.properties).properties,
-    );
+    let mut infos = validate_offline(worker, plugins, resolved)?;
+    let plugin = find_connector_plugin(plugins, &resolved.properties)?;
+    let definition = (plugin.config_def)();
+    let mut adapted = AdaptedConfig::new(plugins, plugin, &resolved.properties).properties;
     // An unresolved reference in a numeric key must not prevent checking the other keys.
     let invalid: BTreeSet<String> = definition
         .problems(&adapted)
@@ -246,11 +242,9 @@ fn find_compat_problems(
     plugins: &Plugins,
     resolved: &ResolvedConfig,
 ) -> Result<ConfigCompat> {
-    let (infos, config, mut fit) = (
-        validate_config_offline(worker, plugins, resolved)?.to_json(),
-        &resolved.properties,
-        ConfigCompat::default(),
-    );
+    let infos = validate_config_offline(worker, plugins, resolved)?.to_json();
+    let config = &resolved.properties;
+    let mut fit = ConfigCompat::default();
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
         // A reference's value cannot be checked, but an unknown key is always an error.

@@ -76,7 +76,8 @@ impl Redactor {
             return message.to_owned();
         }
         let mut shown = String::new();
-        let (mut rest, mut after_word) = (message, false);
+        let mut rest = message;
+        let mut after_word = false;
         while let Some(first) = rest.chars().next() {
             let is_whole = |secret: &str| {
                 !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric)
@@ -90,7 +91,8 @@ impl Redactor {
                 |(secret, text)| (secret.len(), text.as_str()),
             );
             shown.push_str(text);
-            (rest, after_word) = (&rest[length..], first.is_alphanumeric());
+            rest = &rest[length..];
+            after_word = first.is_alphanumeric();
         }
         shown
     }
@@ -108,7 +110,8 @@ impl ResolvedConfig {
     pub async fn new(worker: &WorkerConfig, raw: &Properties) -> Result<ResolvedConfig> {
         let mut providers = worker.values().originals().clone();
         providers.retain(|key, _| key.starts_with("config.providers"));
-        let (names, raw) = (worker.provider_names(), raw.clone());
+        let names = worker.provider_names();
+        let raw = raw.clone();
         tokio::task::spawn_blocking(move || resolve(&providers, &names, raw))
             .await
             .map_err(ConnectError::failed)
@@ -175,7 +178,8 @@ impl ResolvedConfig {
 }
 
 fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> ResolvedConfig {
-    let (mut redactor, mut problems) = (Redactor::default(), Vec::new());
+    let mut redactor = Redactor::default();
+    let mut problems = Vec::new();
     for (key, value) in &mut properties {
         let mut resolved = String::new();
         for piece in value.split_inclusive('}') {

@@ -462,10 +462,8 @@ async fn the_policy_limits_overrides() {
 
 #[tokio::test]
 async fn validation_result_shows_references_but_no_secrets() {
-    let (allowed, other) = (
-        tempfile::tempdir().expect("a folder"),
-        tempfile::tempdir().expect("a folder"),
-    );
+    let allowed = tempfile::tempdir().expect("a folder");
+    let other = tempfile::tempdir().expect("a folder");
     let [inside, outside] = [&allowed, &other].map(|folder| {
         std::fs::write(folder.path().join("secret"), "hunter2").expect("written");
         format!("${{d:{}:secret}}", folder.path().display())

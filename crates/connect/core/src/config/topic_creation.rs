@@ -37,10 +37,8 @@ impl TopicCreation {
         let default = parse_topic_settings(config, "default", None)?;
         let mut groups = Vec::new();
         for name in names {
-            let (include, exclude) = (
-                pattern(config, name, "include")?,
-                pattern(config, name, "exclude")?,
-            );
+            let include = pattern(config, name, "include")?;
+            let exclude = pattern(config, name, "exclude")?;
             groups.push(Group {
                 include,
                 exclude,

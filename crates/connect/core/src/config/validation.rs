@@ -178,8 +178,11 @@ impl<'a> Validation<'a> {
     }
 
     fn check_all(&mut self, plugin: &PluginSpec, resolved: &ResolvedConfig) {
-        let (worker, config, ty) = (self.worker, self.config, PluginType::from_spec(plugin));
-        let (common, own) = (connector_keys::definition(ty), (plugin.config_def)());
+        let worker = self.worker;
+        let config = self.config;
+        let ty = PluginType::from_spec(plugin);
+        let common = connector_keys::definition(ty);
+        let own = (plugin.config_def)();
         let mut problems = common.problems(config);
         problems.extend(own.problems(config));
         problems.retain(|problem| {
@@ -250,15 +253,15 @@ impl<'a> Validation<'a> {
     fn check_common(&mut self) {
         for (key, ty) in CONVERTERS {
             let class = self.worker.values().string(key);
-            let (classes, default) = (
-                self.classes(ty),
-                self.plugins
-                    .find(ty, class)
-                    .map_or(class, |plugin| plugin.class)
-                    .to_owned(),
-            );
+            let classes = self.classes(ty);
+            let default = self
+                .plugins
+                .find(ty, class)
+                .map_or(class, |plugin| plugin.class)
+                .to_owned();
             let info = &mut self.infos.infos[key];
-            (info.recommended, info.default) = (classes, Some(default));
+            info.recommended = classes;
+            info.default = Some(default);
         }
         for (_, info) in self
             .infos
@@ -321,7 +324,8 @@ impl<'a> Validation<'a> {
     }
 
     fn check_sub_plugin(&mut self, part: &SubPlugin<'_>, parts: &[SubPlugin<'_>]) {
-        let (prefix, settings) = (&part.prefix, part.settings(self.config));
+        let prefix = &part.prefix;
+        let settings = part.settings(self.config);
         let mut definition = part
             .plugin
             .as_ref()
@@ -360,7 +364,8 @@ impl<'a> Validation<'a> {
             self.check_predicate_of(prefix, &settings);
         }
         for (order, key) in (1..).zip(definition.keys()) {
-            let (info, name) = (KeyInfo::from_spec(key.facts()), key.facts().name);
+            let info = KeyInfo::from_spec(key.facts());
+            let name = key.facts().name;
             let info = if let Some(group) = &group {
                 info.placed(group, order, "NONE", name)
             } else {
@@ -427,7 +432,8 @@ impl<'a> Validation<'a> {
     }
 
     fn check_predicate_of(&mut self, prefix: &str, settings: &Properties) {
-        let (predicate, negate) = (format!("{prefix}predicate"), format!("{prefix}negate"));
+        let predicate = format!("{prefix}predicate");
+        let negate = format!("{prefix}negate");
         match self.text(&predicate) {
             "" if settings
                 .get("negate")
@@ -518,7 +524,8 @@ impl<'a> Validation<'a> {
     /// Returns whether a connector's converter setting matches, or is irrelevant to, the worker's
     /// converter. Java silently ignores such settings, which confuses users.
     fn is_harmless(&self, class_key: &str, ty: PluginType, setting: &str) -> bool {
-        let (values, key) = (self.worker.values(), format!("{class_key}.{setting}"));
+        let values = self.worker.values();
+        let key = format!("{class_key}.{setting}");
         let definition = self
             .plugins
             .find(ty, values.string(class_key))
@@ -540,10 +547,8 @@ impl<'a> Validation<'a> {
     }
 
     fn check_sink(&mut self) {
-        let (topics, regex) = (
-            list_values(self.config, "topics").collect::<Vec<_>>(),
-            self.text("topics.regex"),
-        );
+        let topics = list_values(self.config, "topics").collect::<Vec<_>>();
+        let regex = self.text("topics.regex");
         let dead = self.text("errors.deadletterqueue.topic.name");
         if topics.is_empty() == regex.is_empty() {
             let both = "topics and topics.regex are mutually exclusive options, but both are set.";
@@ -613,11 +618,9 @@ impl<'a> Validation<'a> {
         if let Err(problem) = TopicCreation::parse(self.config) {
             self.infos.add(problem);
         }
-        let (support, boundary, topic) = (
-            "exactly.once.support",
-            "transaction.boundary",
-            "offsets.storage.topic",
-        );
+        let support = "exactly.once.support";
+        let boundary = "transaction.boundary";
+        let topic = "offsets.storage.topic";
         let is_required = self.text(support).eq_ignore_ascii_case("required");
         if is_required && !self.worker.exactly_once() {
             self.add_error(

@@ -268,7 +268,8 @@ impl Writer {
 
     /// Writes the records in a transaction, and reads them back.
     async fn write_claimed(&mut self, topic: &str, records: &[KeyValue]) -> Result<()> {
-        let (revision, mut may_retry) = (self.store.snapshot().revision, true);
+        let revision = self.store.snapshot().revision;
+        let mut may_retry = true;
         loop {
             let (term, producer) = self
                 .claim

@@ -44,7 +44,8 @@ impl Entry {
             self.first = other.first;
         }
         if other.last.timestamp >= self.last.timestamp {
-            (self.problem, self.suggested_fix) = (other.problem, other.suggested_fix);
+            self.problem = other.problem;
+            self.suggested_fix = other.suggested_fix;
             if other.count > 0 {
                 self.last = other.last;
             }

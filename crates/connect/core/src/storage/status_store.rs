@@ -79,7 +79,8 @@ impl Statuses {
                     .as_mut()
                     .filter(|_| self.is_cancelled(&connector, &id))
                 {
-                    (snapshot.state, snapshot.error) = (SnapshotState::Cancelled, None);
+                    snapshot.state = SnapshotState::Cancelled;
+                    snapshot.error = None;
                 }
                 set_or_remove(&mut self.snapshots, connector, id, snapshot);
             }
@@ -282,7 +283,8 @@ impl StatusStore {
 
     pub async fn run_write_loop(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
-        let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);
+        let mut unwritten = self.unwritten.subscribe();
+        let mut last_error = None;
         while unwritten
             .wait_for(|unwritten| !unwritten.is_empty())
             .await
@@ -327,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_late_stop_does_not_hide_the_start_on_another_worker() {
-        let (mut statuses, job) = (Statuses::default(), Job::task("a", 0));
+        let mut statuses = Statuses::default();
+        let job = Job::task("a", 0);
         statuses.apply(StatusRecord::Job(
             job.clone(),
             Some(status(State::Running, "new", 5)),

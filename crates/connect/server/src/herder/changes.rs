@@ -135,7 +135,8 @@ impl Core {
 
     /// Waits until the connector has a status. A standalone worker also waits for its tasks.
     async fn wait_for_status(&self, name: &str) {
-        let (mut configs, mut statuses) = (self.configs.subscribe(), self.statuses.subscribe());
+        let mut configs = self.configs.subscribe();
+        let mut statuses = self.statuses.subscribe();
         loop {
             let known = self.configs.snapshot();
             let Some(stored) = known.connectors.get(name) else {
@@ -321,10 +322,8 @@ impl Herder {
         let connector = core.stopped_connector(name).await?;
         // Wait for the tasks to stop, because their final commit would overwrite the new offsets.
         core.settle(&|job| job.connector == name).await;
-        let (mut membership, tasks) = (
-            core.membership.subscribe(),
-            Job::task(name, 0)..=Job::task(name, u32::MAX),
-        );
+        let mut membership = core.membership.subscribe();
+        let tasks = Job::task(name, 0)..=Job::task(name, u32::MAX);
         let released =
             membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none());
         timeout(CONFIG_TIMEOUT, released)

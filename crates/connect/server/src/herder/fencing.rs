@@ -53,10 +53,8 @@ impl Core {
         if is_fenced(&configs, name, connector.tasks_revision) {
             return Ok(());
         }
-        let (before, now) = (
-            configs.fenced.get(name).map_or(0, |fenced| fenced.tasks),
-            connector.task_count(),
-        );
+        let before = configs.fenced.get(name).map_or(0, |fenced| fenced.tasks);
+        let now = connector.task_count();
         if before > 0 && (before, now) != (1, 1) {
             self.worker
                 .fence_zombies(name, before, &connector.config)
@@ -141,7 +139,8 @@ impl FencingGate {
 #[async_trait]
 impl SourceGate for FencingGate {
     async fn fence_zombies(&self) -> Result<(), ConnectError> {
-        let (name, mut pauses) = (&self.job.connector, BACKOFFS_MS.into_iter());
+        let name = &self.job.connector;
+        let mut pauses = BACKOFFS_MS.into_iter();
         // The check also keeps a zombie from starting a producer, which would fence its successor.
         while !is_fenced(&*self.check().await?, name, self.revision) {
             let fenced = match self.core.fence_zombies(name).await {

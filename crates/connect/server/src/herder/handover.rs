@@ -57,10 +57,8 @@ impl Herder {
     /// Stops a connector and waits for its tasks on all workers. The caller must apply a timeout.
     pub(crate) async fn stop_everywhere(&self, name: &str) -> Result<()> {
         self.set_target_state(name, TargetState::Stopped).await?;
-        let (mut membership, tasks) = (
-            self.core().await?.membership.subscribe(),
-            Job::task(name, 0)..=Job::task(name, u32::MAX),
-        );
+        let mut membership = self.core().await?.membership.subscribe();
+        let tasks = Job::task(name, 0)..=Job::task(name, u32::MAX);
         let _ = membership
             .wait_for(|group| group.owners.range(tasks.clone()).next().is_none())
             .await;

@@ -69,7 +69,8 @@ impl Herder {
         name: &str,
         tables: &[String],
     ) -> Result<Vec<(String, Snapshot)>> {
-        let (info, core) = (self.connector_info(name).await?, self.core().await?);
+        let info = self.connector_info(name).await?;
+        let core = self.core().await?;
         let refuse = |message: String| Err(HerderError::BadRequest(message));
         if self.config.like_kafka() {
             return refuse(
@@ -113,11 +114,10 @@ impl Herder {
                  some are done"
             ));
         }
-        let (timestamp, unique) = (
-            SystemClock::new().now_ms(),
-            RandomState::new().hash_one(name),
-        );
-        let (mut requests, mut records) = (Vec::new(), Vec::new());
+        let timestamp = SystemClock::new().now_ms();
+        let unique = RandomState::new().hash_one(name);
+        let mut requests = Vec::new();
+        let mut records = Vec::new();
         for (place, table) in tables.iter().enumerate() {
             let waiting = open.iter().find(|(_, snapshot)| {
                 snapshot.state == SnapshotState::Waiting && snapshot.table == *table
@@ -176,9 +176,11 @@ impl Herder {
             return Err(HerderError::NotFound(message));
         }
         open.retain(|_, snapshot| tables.is_empty() || tables.contains(&snapshot.table.as_str()));
-        let (timestamp, mut records) = (SystemClock::new().now_ms(), Vec::new());
+        let timestamp = SystemClock::new().now_ms();
+        let mut records = Vec::new();
         for (id, snapshot) in &mut open {
-            (snapshot.state, snapshot.timestamp) = (SnapshotState::Cancelled, timestamp);
+            snapshot.state = SnapshotState::Cancelled;
+            snapshot.timestamp = timestamp;
             records.push(StatusRecord::Snapshot(
                 name.to_owned(),
                 id.clone(),

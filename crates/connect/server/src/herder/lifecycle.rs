@@ -58,10 +58,8 @@ impl Herder {
     }
 
     async fn start_with_retries(&self) -> Result<(Arc<Core>, ConfigEvents, Option<Cluster>)> {
-        let (backoff, mut failures) = (
-            Backoff::new(Duration::from_millis(100), Duration::from_secs(2)),
-            0_u32,
-        );
+        let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+        let mut failures = 0_u32;
         loop {
             match self.start().await {
                 Err(error) if error.kind() == ErrorKind::Retriable => {
@@ -111,11 +109,9 @@ impl Herder {
         };
         schedule.announce(self.context.announced.clone());
         let membership = watch::Sender::new(Membership::new(leader));
-        let (configs, statuses, worker_id) = (
-            Arc::new(configs),
-            Arc::new(statuses),
-            self.context.worker_id.clone(),
-        );
+        let configs = Arc::new(configs);
+        let statuses = Arc::new(statuses);
+        let worker_id = self.context.worker_id.clone();
         let reports = Arc::new(StatusReporter::new(
             worker_id,
             Arc::clone(&configs),
@@ -187,10 +183,8 @@ impl Herder {
             .config
             .transactional_leader()
             .then(|| format!("connect-cluster-{group}"));
-        let (config_topic, status_topic) = (
-            self.config.internal_topic("config"),
-            self.config.internal_topic("status"),
-        );
+        let config_topic = self.config.internal_topic("config");
+        let status_topic = self.config.internal_topic("status");
         let configs = ConfigStore::open(
             &config_topic,
             &of_configs,
@@ -225,10 +219,8 @@ impl Herder {
         reconciler.spawn(Arc::clone(&core.statuses).run_write_loop());
         reconciler.spawn(Arc::clone(core).reconcile_statuses());
         reconciler.spawn(Arc::clone(core).run_leader_loop());
-        let (lease, mut group) = (
-            Lease::new(core, cluster.clone(), &settings.group),
-            Group::new(cluster, settings.group.clone()),
-        );
+        let lease = Lease::new(core, cluster.clone(), &settings.group);
+        let mut group = Group::new(cluster, settings.group.clone());
         let keeping = async {
             let is_recognizable = self.config.values().optional("client.id").is_none()
                 && self.context.leader_client.is_some();

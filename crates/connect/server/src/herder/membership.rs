@@ -34,7 +34,8 @@ pub(super) struct Membership {
 
 impl Membership {
     pub(super) fn new(leader: Leader) -> Membership {
-        let (member, owners) = ((String::new(), -1), BTreeMap::new());
+        let member = (String::new(), -1);
+        let owners = BTreeMap::new();
         Membership {
             leader,
             is_rebalancing: false,

@@ -53,7 +53,8 @@ impl Core {
         configs: &ConfigState,
         name: &str,
     ) -> Option<ConnectorStateInfo> {
-        let (stored, statuses) = (configs.connectors.get(name)?, self.statuses.read());
+        let stored = configs.connectors.get(name)?;
+        let statuses = self.statuses.read();
         let connector = statuses.jobs.get(&Job::connector(name))?.clone();
         let tasks = statuses
             .jobs
@@ -162,7 +163,8 @@ impl Herder {
     }
 
     pub(crate) async fn task_status(&self, name: &str, task: u32) -> Result<Status> {
-        let (core, job) = (self.core().await?, Job::task(name, task));
+        let core = self.core().await?;
+        let job = Job::task(name, task);
         let status = core
             .configs
             .snapshot()

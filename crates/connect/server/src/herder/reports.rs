@@ -117,7 +117,8 @@ impl StatusReporter {
 
     /// Rewrites local job statuses that a stale write from another worker overwrote.
     pub(super) fn repair(&self) {
-        let (configs, generation) = (self.configs.snapshot(), self.membership.borrow().generation);
+        let configs = self.configs.snapshot();
+        let generation = self.membership.borrow().generation;
         for (job, status) in self
             .own
             .lock()

@@ -211,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_task_that_hangs_in_its_stop_delays_only_its_own_connector() {
-        let (mut log, mut schedule) = (TestLog::default(), Schedule::standalone());
+        let mut log = TestLog::default();
+        let mut schedule = Schedule::standalone();
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1), config(1)]));
         assert_eq!(schedule.plan(&log.read()).len(), 3);
@@ -238,7 +239,8 @@ mod tests {
 
     #[test]
     fn new_task_configs_wait_for_a_rebalance() {
-        let (mut log, mut schedule) = (TestLog::default(), Schedule::distributed());
+        let mut log = TestLog::default();
+        let mut schedule = Schedule::distributed();
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1)]));
         schedule.assign([Job::task("a", 0)].into(), log.end());
@@ -262,11 +264,9 @@ mod tests {
 
     #[test]
     fn a_task_does_not_start_or_resume_with_a_stale_config() {
-        let (mut log, mut schedule, task) = (
-            TestLog::default(),
-            Schedule::standalone(),
-            Job::task("a", 0),
-        );
+        let mut log = TestLog::default();
+        let mut schedule = Schedule::standalone();
+        let task = Job::task("a", 0);
         let mut state_after = |schedule: &mut Schedule, records: Vec<ConfigRecord>| {
             log.append(records);
             for step in schedule.plan(&log.read()) {
@@ -280,7 +280,8 @@ mod tests {
         let connector = |config| ConfigRecord::Connector("a".into(), Some(config));
         let target = |state| vec![ConfigRecord::TargetState("a".into(), Some(state))];
         let tasks = |config| task_records("a", &[config]);
-        let (paused, started) = (TargetState::Paused, TargetState::Started);
+        let paused = TargetState::Paused;
+        let started = TargetState::Started;
 
         schedule.announce([("a".to_owned(), config(9))].into());
         assert_eq!(

@@ -56,10 +56,8 @@ impl ClusterSettings {
 
     pub(super) fn new(config: &WorkerConfig) -> anyhow::Result<ClusterSettings> {
         let values = config.values();
-        let (heartbeat, session) = (
-            values.millis("heartbeat.interval.ms"),
-            values.millis("session.timeout.ms"),
-        );
+        let heartbeat = values.millis("heartbeat.interval.ms");
+        let session = values.millis("session.timeout.ms");
         ensure!(
             !heartbeat.is_zero() && heartbeat < session,
             "heartbeat.interval.ms must be above 0 and below session.timeout.ms"

@@ -47,10 +47,8 @@ impl RequestSigner {
             })
         };
         let one = |key: &str| find(key, config.string(key));
-        let (key_algorithm, signs_with) = (
-            one("inter.worker.key.generation.algorithm")?,
-            one("inter.worker.signature.algorithm")?,
-        );
+        let key_algorithm = one("inter.worker.key.generation.algorithm")?;
+        let signs_with = one("inter.worker.signature.algorithm")?;
         let key = "inter.worker.verification.algorithms";
         let accepts = config
             .list(key)
@@ -159,7 +157,8 @@ mod tests {
     #[test]
     fn a_signature_is_valid_only_for_its_key_and_body() {
         let signing = test_signer(0);
-        let (key, other) = (signing.new_key(0).unwrap(), signing.new_key(0).unwrap());
+        let key = signing.new_key(0).unwrap();
+        let other = signing.new_key(0).unwrap();
         let signature = Some(signing.sign(&key, b"[]"));
         assert_eq!(signing.verify(Some(&key), b"[]", signature.clone()), Ok(()));
         assert!(matches!(

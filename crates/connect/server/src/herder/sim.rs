@@ -84,10 +84,8 @@ impl SimCluster {
     }
 
     fn add_node(&mut self) {
-        let (id, url) = (
-            format!("m{}", self.serial),
-            format!("u{}", self.random.below(4)),
-        );
+        let id = format!("m{}", self.serial);
+        let url = format!("u{}", self.random.below(4));
         if self.nodes.iter().all(|node| node.url != url) {
             let (configs, schedule) = (self.log.read(), Schedule::distributed());
             self.nodes.push(Node {
@@ -263,7 +261,8 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
             Protocol::Sessioned
         };
         let max_delay = Duration::from_secs(5 * random.below(3));
-        let (log, assignor) = (TestLog::default(), Assignor::new(max_delay));
+        let log = TestLog::default();
+        let assignor = Assignor::new(max_delay);
         let mut world = SimCluster {
             random,
             protocol,

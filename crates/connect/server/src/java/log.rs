@@ -107,11 +107,9 @@ pub(super) async fn forward_output(
     level: Level,
     secrets: Arc<LogSecrets>,
 ) -> Option<String> {
-    let (mut output, mut lines, mut bytes) = (
-        BufReader::new(output),
-        LogLineParser { level, cause: None },
-        Vec::new(),
-    );
+    let mut output = BufReader::new(output);
+    let mut lines = LogLineParser { level, cause: None };
+    let mut bytes = Vec::new();
     while (&mut output)
         .take(MAX_LINE_BYTES)
         .read_until(b'\n', &mut bytes)
@@ -153,10 +151,8 @@ mod tests {
         let own = pairs(
             "bootstrap.servers=b:1 key.converter=Json value.converter=Json offset.storage.file.filename=f",
         );
-        let (worker, plugins) = (
-            WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker"),
-            Plugins::new(Vec::new()),
-        );
+        let worker = WorkerConfig::new(Mode::Standalone, own, &|_| false, false).expect("a worker");
+        let plugins = Plugins::new(Vec::new());
         let of_jar = JavaSecrets {
             plugins: &plugins,
             passwords: Some(["pin".to_owned()].into()),

@@ -92,7 +92,8 @@ impl Process {
         settings: &ChildSettings,
         secrets: &Arc<LogSecrets>,
     ) -> anyhow::Result<Process> {
-        let (folder, (store, tls)) = (PrivateDir::new()?, new_key()?);
+        let folder = PrivateDir::new()?;
+        let (store, tls) = new_key()?;
         let mut guard = Command::new("/bin/sh");
         guard
             .args(["-c", WATCHDOG_SCRIPT, "ottla-java-guard"])

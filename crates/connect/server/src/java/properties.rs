@@ -32,7 +32,8 @@ pub(super) fn child_properties(
     config_topic: &str,
     status_topic: &str,
 ) -> anyhow::Result<Properties> {
-    let (values, mut child) = (worker.values(), given.clone());
+    let values = worker.values();
+    let mut child = given.clone();
     child.retain(|key, _| {
         !is_rest_key(key)
             && !["java.", "rest.", "listeners."]

@@ -75,7 +75,8 @@ impl JavaSettings {
         is_rest_key: fn(&str) -> bool,
     ) -> anyhow::Result<Option<JavaSettings>> {
         let resolved = worker.values().originals();
-        let (libs, urls) = (text(resolved, LIBS_KEY), text(resolved, URL));
+        let libs = text(resolved, LIBS_KEY);
+        let urls = text(resolved, URL);
         if let Some(key) = resolved.keys().find(|key| {
             urls.is_none() && is_external_worker_key(key) && text(resolved, key).is_some()
         }) {

@@ -183,7 +183,9 @@ impl Supervisor<'_> {
 
     /// Runs the child once. Returns how it exited, and whether it ever responded.
     async fn run_once(&mut self, settings: &ChildSettings) -> (String, bool) {
-        let (java, worker, plugins) = (self.java, self.worker, self.plugins);
+        let java = self.java;
+        let worker = self.worker;
+        let plugins = self.plugins;
         let note_secrets = || {
             timeout(
                 SECRETS_TIMEOUT,
@@ -196,7 +198,8 @@ impl Supervisor<'_> {
             Err(error) => return (format!("cannot start: {error:#}"), false),
         };
         info!("started Java's worker as process {}", process.id());
-        let (port, mut had_started) = (Arc::clone(&process.port), false);
+        let port = Arc::clone(&process.port);
+        let mut had_started = false;
         let serving = async {
             while port.has_started().await.is_err() {
                 sleep(STARTUP_POLL_INTERVAL).await;
@@ -239,10 +242,8 @@ async fn is_responsive(java: &JavaWorkers, port: &JavaClient) -> bool {
 
 /// Also creates the Java group's status topic, with the same replication factor as ours.
 async fn open_configs(worker: &WorkerConfig, settings: &ChildSettings) -> Result<ConfigStore> {
-    let (admin, consumer) = (
-        worker.client_properties(ClientKind::Admin),
-        worker.client_properties(ClientKind::Consumer),
-    );
+    let admin = worker.client_properties(ClientKind::Admin);
+    let consumer = worker.client_properties(ClientKind::Consumer);
     let connected = Admin::connect(&client_config(ClientKind::Admin, &admin)?).await;
     settings
         .statuses

@@ -310,10 +310,8 @@ impl JavaWorkers {
     }
 
     fn stored_connector(&self, configs: &ConfigState, name: &str) -> Option<JavaConnector> {
-        let (stored, target_state) = (
-            configs.connectors.get(name)?,
-            Some(configs.target_state(name)),
-        );
+        let stored = configs.connectors.get(name)?;
+        let target_state = Some(configs.target_state(name));
         let kind = self
             .memory
             .lock()

@@ -24,16 +24,12 @@ pub(crate) async fn exclude_old_tasks(
     group: &str,
     task_count: u32,
 ) -> Result<()> {
-    let (resolved, kind) = (
-        ResolvedConfig::new(worker, config)
-            .await?
-            .redact_passwords(plugins),
-        plugins.connector_type(config),
-    );
-    let (name, clients) = (
-        config.get("name").map_or("", String::as_str),
-        resolved.clients(worker),
-    );
+    let resolved = ResolvedConfig::new(worker, config)
+        .await?
+        .redact_passwords(plugins);
+    let kind = plugins.connector_type(config);
+    let name = config.get("name").map_or("", String::as_str);
+    let clients = resolved.clients(worker);
     let excluding = async {
         if kind != Some(PluginType::Source) {
             wait_for_empty_group(clients, name).await?;

@@ -116,10 +116,8 @@ impl Rest {
     }
 
     async fn route(&self, call: &Call<'_>) -> Result<Response<Bytes>> {
-        let (method, path) = (
-            call.request.method(),
-            call.path.iter().map(String::as_str).collect::<Vec<_>>(),
-        );
+        let method = call.request.method();
+        let path = call.path.iter().map(String::as_str).collect::<Vec<_>>();
         let is_admin = path.first() == Some(&"admin");
         let backend = match (&self.scope, &path[..]) {
             (RouteScope::All(backend), _) => backend,
@@ -153,13 +151,12 @@ impl Rest {
                 }));
             }
         };
-        let (herder, plugins) = (&*backend.herder, &*backend.plugins);
+        let herder = &*backend.herder;
+        let plugins = &*backend.plugins;
         if let Some(java) = &backend.java {
-            let (worker, worker_id, cluster_id) = (
-                &*backend.config,
-                &*backend.worker_id,
-                backend.cluster_id.borrow().clone(),
-            );
+            let worker = &*backend.config;
+            let worker_id = &*backend.worker_id;
+            let cluster_id = backend.cluster_id.borrow().clone();
             let both = HybridRequest {
                 herder,
                 java,

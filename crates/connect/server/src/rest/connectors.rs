@@ -28,7 +28,8 @@ pub(super) struct Connectors<'a> {
 
 impl Connectors<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
-        let (names, expansions) = (self.herder.connectors().await?, self.expansions());
+        let names = self.herder.connectors().await?;
+        let expansions = self.expansions();
         if expansions.is_empty() {
             return Ok(ok(&json!(names)));
         }
@@ -106,7 +107,8 @@ impl Connectors<'_> {
     }
 
     pub(super) async fn one(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
-        let (herder, name) = (self.herder, self.call.path[1].as_str());
+        let herder = self.herder;
+        let name = self.call.path[1].as_str();
         Ok(match route {
             ConnectorRoute::Info => ok(&entities::connector(
                 self.worker,
@@ -247,10 +249,8 @@ impl Connectors<'_> {
     }
 
     async fn restart(&self, name: &str) -> Result<Response<Bytes>> {
-        let (include_tasks, only_failed) = (
-            self.call.flag("includeTasks")? == Some(true),
-            self.call.flag("onlyFailed")? == Some(true),
-        );
+        let include_tasks = self.call.flag("includeTasks")? == Some(true);
+        let only_failed = self.call.flag("onlyFailed")? == Some(true);
         if !include_tasks && !only_failed {
             return empty_response(
                 self.herder.restart_connector(name).await,

@@ -51,8 +51,9 @@ pub(super) fn not_ready_reason(herders: &Herders) -> Option<String> {
 }
 
 pub(super) fn render_metrics(herders: &Herders, format: Format) -> String {
-    let (mut samples, mut states, mut out) =
-        (Samples::default(), Vec::new(), Exposition::new(format));
+    let mut samples = Samples::default();
+    let mut states = Vec::new();
+    let mut out = Exposition::new(format);
     for ((source, target), herder) in herders {
         let flow = format!("{source}->{target}");
         samples.add(herder, herder.worker_id(), &[("flow", &flow)]);

@@ -137,7 +137,8 @@ fn largest_lag(snapshot: &ProgressSnapshot) -> Option<f64> {
 }
 
 pub(super) fn render_metrics(herder: &Herder, worker_id: &str, format: Format) -> String {
-    let (mut samples, mut out) = (Samples::default(), Exposition::new(format));
+    let mut samples = Samples::default();
+    let mut out = Exposition::new(format);
     samples.add(herder, worker_id, &[]);
     samples.write(&mut out);
     out.into_text()
@@ -168,11 +169,9 @@ impl Samples {
     /// Adds a worker's samples, with the `common` labels first.
     pub(crate) fn add(&mut self, herder: &Herder, worker_id: &str, common: &[(&str, &str)]) {
         let labels = |own: &[(&str, &str)]| Labels::new(common.iter().chain(own).copied());
-        let (mut counts, connectors_before, tasks_before) = (
-            herder.task_counts(),
-            self.connector_states.len(),
-            self.task_states.len(),
-        );
+        let mut counts = herder.task_counts();
+        let connectors_before = self.connector_states.len();
+        let tasks_before = self.task_states.len();
         for info in herder.known_statuses() {
             let connector = ("connector", info.name.as_str());
             if info.connector.worker_id == worker_id {
@@ -207,7 +206,8 @@ impl Samples {
                 } else {
                     status.state
                 };
-                let (task, state) = (number.to_string(), state.name().to_ascii_lowercase());
+                let task = number.to_string();
+                let state = state.name().to_ascii_lowercase();
                 let task = ("task", task.as_str());
                 self.task_states
                     .push((labels(&[connector, task, ("status", &state)]), 1.0));

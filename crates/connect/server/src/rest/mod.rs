@@ -69,14 +69,12 @@ impl ListenerGroup {
             .chain(config.text(KEY))
             .map(str::to_owned)
             .collect();
-        let (names, limits) = (
-            AllowedHosts {
-                own,
-                key: KEY,
-                ..AllowedHosts::default()
-            },
-            Limits::with_fd_fraction(4),
-        );
+        let names = AllowedHosts {
+            own,
+            key: KEY,
+            ..AllowedHosts::default()
+        };
+        let limits = Limits::with_fd_fraction(4);
         Ok(ListenerGroup {
             endpoints,
             options: Options {
@@ -148,7 +146,8 @@ impl BoundListeners {
     }
 
     pub(crate) fn serve(self, scope: RouteScope) -> RestServer {
-        let (stop, mut servers) = (watch::Sender::new(()), JoinSet::new());
+        let stop = watch::Sender::new(());
+        let mut servers = JoinSet::new();
         let mut serve = |ListenerGroup { endpoints, options }, scope| {
             let scheme = if endpoints
                 .iter()
@@ -175,13 +174,11 @@ impl BoundListeners {
                 peers: self.peers.clone(),
                 scheme,
             });
-            let (listeners, mut stopped) = (
-                endpoints
-                    .into_iter()
-                    .map(|endpoint| endpoint.listener)
-                    .collect(),
-                stop.subscribe(),
-            );
+            let listeners = endpoints
+                .into_iter()
+                .map(|endpoint| endpoint.listener)
+                .collect();
+            let mut stopped = stop.subscribe();
             servers.spawn(http_server::serve(
                 api.clone(),
                 options,

@@ -22,10 +22,8 @@ pub(super) fn reject_flow_cycles(edges: &[FlowEdge<'_>], file: &Properties) -> a
 /// Keeps only the flows that are part of a cycle or lead into one.
 fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e FlowEdge<'a>>) -> Vec<&'e FlowEdge<'a>> {
     loop {
-        let (sources, count) = (
-            edges.iter().map(|edge| edge.source).collect_set(),
-            edges.len(),
-        );
+        let sources = edges.iter().map(|edge| edge.source).collect_set();
+        let count = edges.len();
         edges.retain(|edge| sources.contains(edge.target));
         if edges.len() == count {
             return edges;

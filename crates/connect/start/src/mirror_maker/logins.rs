@@ -24,7 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Logs each source that rejects the credentials, and fails if all do.
 pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
-    let (mut tries, mut count) = (JoinSet::new(), 0);
+    let mut tries = JoinSet::new();
+    let mut count = 0;
     for flow in flows {
         let Some((_, config)) = flow
             .connectors

@@ -207,10 +207,8 @@ impl<'a> Mm2Properties<'a> {
             worker.entry(key.to_owned()).or_insert(value);
         }
         let connector = |class: &str| {
-            let (name, mut config) = (
-                class.rsplit('.').next().unwrap_or(class).to_owned(),
-                self.connector(source, target),
-            );
+            let name = class.rsplit('.').next().unwrap_or(class).to_owned();
+            let mut config = self.connector(source, target);
             config.extend([
                 ("name".to_owned(), name.clone()),
                 ("connector.class".to_owned(), class.to_owned()),
@@ -489,7 +487,8 @@ mod tests {
             &[],
         )
         .unwrap();
-        let (worker, config) = (&plan.flows[0].worker, &plan.flows[0].connectors[0].1);
+        let worker = &plan.flows[0].worker;
+        let config = &plan.flows[0].connectors[0].1;
         assert_eq!(
             [
                 &worker["group.id"],

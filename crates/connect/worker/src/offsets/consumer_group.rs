@@ -76,7 +76,8 @@ pub(crate) async fn modify_sink_offsets(
             .into_values()
             .try_for_each(check);
     };
-    let (mut altered, mut removed) = (BTreeMap::new(), Vec::new());
+    let mut altered = BTreeMap::new();
+    let mut removed = Vec::new();
     for (partition, offset) in &changes {
         match (parse_partition(partition)?, offset) {
             (partition, Some(offset)) => {

@@ -69,7 +69,8 @@ impl StoredOffsets {
                 .partitions
                 .entry(canonical_key(connector, &partition))
                 .or_default();
-            (row.partition, row.value) = (partition, value);
+            row.partition = partition;
+            row.value = value;
             if !row.keys.contains(&key) {
                 row.keys.push(key);
             }
@@ -117,10 +118,8 @@ impl StoredOffsets {
         offset: Option<&JsonMap>,
         changes: &mut Vec<Change>,
     ) {
-        let (key, value) = (
-            canonical_key(connector, partition),
-            offset.map(|offset| to_java_map_order(offset).to_string().into_bytes()),
-        );
+        let key = canonical_key(connector, partition);
+        let value = offset.map(|offset| to_java_map_order(offset).to_string().into_bytes());
         match self.partitions.get(&key) {
             Some(row) => changes.extend(row.keys.iter().map(|key| (key.clone(), value.clone()))),
             None => changes.push((key, value)),
@@ -174,7 +173,8 @@ mod tests {
 
     #[test]
     fn a_stored_key_in_another_order_is_read_and_replaced() {
-        let (mut stored, key) = (StoredOffsets::default(), r#"["c",{"a":1,"p":2}]"#);
+        let mut stored = StoredOffsets::default();
+        let key = r#"["c",{"a":1,"p":2}]"#;
         stored.add(
             "c",
             [

@@ -55,7 +55,8 @@ enum OffsetBackend {
 impl OffsetBackend {
     async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<OffsetBackend> {
         let table = EntriesByConnector::default();
-        let (shared, mut places) = (table.clone(), LatestRecords::default());
+        let shared = table.clone();
+        let mut places = LatestRecords::default();
         let apply = move |records: &[ConsumerRecord]| {
             let mut table = shared.lock();
             for record in records {
@@ -178,10 +179,8 @@ impl OffsetStore {
                 own = Some(OffsetBackend::topic(&topic, &clients).await?);
             }
         }
-        let (connector, write_limit) = (
-            config.values.string("name").to_owned(),
-            config.worker.values().millis("offset.flush.timeout.ms"),
-        );
+        let connector = config.values.string("name").to_owned();
+        let write_limit = config.worker.values().millis("offset.flush.timeout.ms");
         Ok(ConnectorOffsets {
             connector,
             of_worker: &self.0,

@@ -62,9 +62,12 @@ struct Blocks {
 impl Blocks {
     /// Returns an empty vector after the last block.
     fn next_block(&mut self) -> io::Result<Vec<u8>> {
-        let (mut out, mut data, mut count) = (Vec::new(), Vec::new(), 0);
+        let mut out = Vec::new();
+        let mut data = Vec::new();
+        let mut count = 0;
         while data.len() < BLOCK_BYTES && !self.records.fill_buf()?.is_empty() {
-            let (mut length, start) = ([0; 4], data.len());
+            let mut length = [0; 4];
+            let start = data.len();
             self.records.read_exact(&mut length)?;
             data.resize(start + u32::from_le_bytes(length) as usize, 0);
             self.records.read_exact(&mut data[start..])?;
@@ -101,7 +104,8 @@ fn compress_block(codec: &str, data: Vec<u8>) -> io::Result<Vec<u8>> {
             encoder.finish()
         }
         "snappy" => {
-            let (mut out, mut crc) = (snap::raw::Encoder::new().compress_vec(&data)?, Crc::new());
+            let mut out = snap::raw::Encoder::new().compress_vec(&data)?;
+            let mut crc = Crc::new();
             crc.update(&data);
             out.extend(crc.sum().to_be_bytes());
             Ok(out)

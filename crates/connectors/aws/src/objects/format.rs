@@ -100,10 +100,8 @@ impl Format {
                     .iter()
                     .find(|codec| **codec == config.string("avro.codec"))
                     .expect("one of the key's words");
-                let (is_enhanced, keeps_meta_data) = (
-                    config.boolean("enhanced.avro.schema.support"),
-                    config.boolean("connect.meta.data"),
-                );
+                let is_enhanced = config.boolean("enhanced.avro.schema.support");
+                let keeps_meta_data = config.boolean("connect.meta.data");
                 (
                     Kind::Avro(Avro {
                         codec,

@@ -57,10 +57,8 @@ impl Layout {
                 format,
             })
         };
-        let (fields, duration_ms) = (
-            config.list("partition.field.name"),
-            config.integer("partition.duration.ms"),
-        );
+        let fields = config.list("partition.field.name");
+        let duration_ms = config.integer("partition.duration.ms");
         let partitioner = match simple_name(config.string("partitioner.class")) {
             "DefaultPartitioner" => Partitioner::Default,
             "FieldPartitioner" if fields.is_empty() => {
@@ -383,10 +381,8 @@ mod tests {
 
     #[test]
     fn object_names_match_confluent() {
-        let (usual, record) = (
-            layout(&[]).unwrap(),
-            record("t", "2026-12-31T23:59:59+01:00"),
-        );
+        let usual = layout(&[]).unwrap();
+        let record = record("t", "2026-12-31T23:59:59+01:00");
         assert_eq!(
             usual.name(
                 &usual.folder(&record, 0).unwrap(),
@@ -476,14 +472,12 @@ mod tests {
     #[test]
     fn a_mistyped_time_field_in_the_schema_is_not_a_data_error() {
         use ottla_connect_api::{Field, SchemaRef, Struct};
-        let (layout, mut record) = (
-            layout(&[
-                ("timestamp.extractor", "RecordField"),
-                ("timestamp.field", "f"),
-            ])
-            .unwrap(),
-            record("t", ""),
-        );
+        let layout = layout(&[
+            ("timestamp.extractor", "RecordField"),
+            ("timestamp.field", "f"),
+        ])
+        .unwrap();
+        let mut record = record("t", "");
         let schema: SchemaRef = Schema::structure(vec![Field::new(
             "f",
             Schema::new(Type::Float64).with_optional(true),

@@ -64,12 +64,14 @@ mod tests {
     /// Projects a row without fields to a schema with one optional field, and returns its value.
     fn filled(versions: [Option<i32>; 2], default: Option<Value>) -> Option<Value> {
         let mut added = Schema::new(Type::Int32);
-        (added.optional, added.default) = (true, default);
+        added.optional = true;
+        added.default = default;
         let mut from = Schema::structure(Vec::new());
         let mut to = Schema::structure(vec![Field::new("added", added)]);
         [from.version, to.version] = versions;
 
-        let (from, to): (SchemaRef, SchemaRef) = (from.into(), to.into());
+        let from: SchemaRef = from.into();
+        let to: SchemaRef = to.into();
         let row: Value = Struct::new(from.clone(), Vec::new()).into();
         match project(&row, &from, &to, false)? {
             Value::Struct(row) => Some(row.values()[0].clone()),

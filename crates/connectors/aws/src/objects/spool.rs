@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn a_large_object_grows_in_small_steps_and_keeps_its_content() {
-        let (mut spool, mut expected) = (Spool::default(), Vec::new());
+        let mut spool = Spool::default();
+        let mut expected = Vec::new();
         for (offset, size) in (0..200_u8).zip(
             [100, 0, 30_000, CHUNK_BYTES, 100_000, 0]
                 .into_iter()

@@ -104,11 +104,9 @@ impl ObjectTask {
 
     /// Buffers a record. A `Data` error leaves the state unchanged. `bytes` is scratch space.
     async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
-        let (data, partition, offset) = (
-            &given.record.value,
-            &*given.origin.partition,
-            given.origin.offset,
-        );
+        let data = &given.record.value;
+        let partition = &*given.origin.partition;
+        let offset = given.origin.offset;
         if data.value.is_null() {
             return self
                 .skips_nulls
@@ -159,7 +157,8 @@ impl ObjectTask {
                 .chain(elapsed)
                 .min()
                 .unwrap_or(i64::MAX);
-            let (spool, schema) = (Spool::default(), data.schema.clone());
+            let spool = Spool::default();
+            let schema = data.schema.clone();
             let open = OpenPartition {
                 spool,
                 first_offset: offset,
@@ -192,7 +191,8 @@ impl ObjectTask {
             .values_mut()
             .max_by_key(|open| open.spool.memory_bytes())
             .expect("the memory is that of open partitions");
-        let (mut spool, directory) = (std::mem::take(&mut open.spool), self.store.scratch());
+        let mut spool = std::mem::take(&mut open.spool);
+        let directory = self.store.scratch();
         self.memory_bytes -= spool.memory_bytes();
         let doing = format!(
             "Cannot keep records in a temporary file in {}",
@@ -251,7 +251,8 @@ impl ObjectTask {
         };
         if !stored.is_empty() {
             let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
-            let (mut old, mut new) = (Vec::new(), Vec::new());
+            let mut old = Vec::new();
+            let mut new = Vec::new();
             // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
             (new, content) = run_blocking(move || {
@@ -297,7 +298,8 @@ impl SinkTask for ObjectTask {
                 break;
             }
         }
-        let (mut bytes, rotations_before) = (Vec::new(), self.rotations);
+        let mut bytes = Vec::new();
+        let rotations_before = self.rotations;
         for (index, record) in records.iter().enumerate() {
             // One poll may cause hundreds of rotations. Let the worker commit and poll.
             if self.rotations > rotations_before && began.elapsed() >= self.time_slice {

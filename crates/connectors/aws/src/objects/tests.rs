@@ -62,7 +62,8 @@ async fn a_timed_out_put_resumes_where_it_stopped() {
     let records: Vec<SinkRecord> = (0..12)
         .map(|offset| record(0, offset, value(offset)))
         .collect();
-    let (calm, slow) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let calm = tempfile::tempdir().unwrap();
+    let slow = tempfile::tempdir().unwrap();
     let expected = task(calm.path(), &[("errors.tolerance", "all")])
         .await
         .put(&records)
@@ -117,14 +118,15 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
     let records: Vec<SinkRecord> = (0..30)
         .map(|offset| record(0, offset, value(offset)))
         .collect();
-    let (calm, rough) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let calm = tempfile::tempdir().unwrap();
+    let rough = tempfile::tempdir().unwrap();
     task(calm.path(), &pairs).await.put(&records).await.unwrap();
-    let (mut random, mut committed, partition) = (Random::new(1), 0, TopicPartition::new("t", 0));
+    let mut random = Random::new(1);
+    let mut committed = 0;
+    let partition = TopicPartition::new("t", 0);
     loop {
-        let (mut task, end) = (
-            task(rough.path(), &pairs).await,
-            records.len().min(committed + 1 + random.below(12) as usize),
-        );
+        let mut task = task(rough.path(), &pairs).await;
+        let end = records.len().min(committed + 1 + random.below(12) as usize);
         task.put(&records[committed..end]).await.unwrap();
         if end == records.len() {
             break;
@@ -147,7 +149,8 @@ async fn a_recreated_topic_does_not_overwrite_old_files() {
         ("s3.compression.type", "gzip"),
         ("format.class", "AvroFormat"),
     ] {
-        let (root, pairs) = (tempfile::tempdir().unwrap(), [("flush.size", "1"), format]);
+        let root = tempfile::tempdir().unwrap();
+        let pairs = [("flush.size", "1"), format];
         // A replay may end an object earlier.
         task(root.path(), &[("flush.size", "2"), format])
             .await
@@ -190,7 +193,8 @@ async fn spilled_records_keep_their_order() {
             .await
             .unwrap();
     }
-    let (files, expected) = (files(root.path()), (0..5).map(value).collect::<String>());
+    let files = files(root.path());
+    let expected = (0..5).map(value).collect::<String>();
     assert!(files.len() == 3 && files.values().all(|bytes| bytes == expected.as_bytes()));
 }
 

@@ -122,8 +122,11 @@ impl<T> Drop for BackgroundQuery<T> {
 
 impl<R: Reader> Chunks<R> {
     pub fn new(snapshots: Snapshots) -> Chunks<R> {
-        let (now, has_checked_signal_table) = (Instant::now(), snapshots.signal_table().is_none());
-        let (reader, stage, active) = (None, Stage::Idle, None);
+        let now = Instant::now();
+        let has_checked_signal_table = snapshots.signal_table().is_none();
+        let reader = None;
+        let stage = Stage::Idle;
+        let active = None;
         Chunks {
             snapshots,
             reader,
@@ -227,12 +230,11 @@ impl<R: Reader> Chunks<R> {
     }
 
     fn warn_of_query_override(&self, table: &TableId, job: &Job, events: &mut Events) {
-        let (name, listed) = (
-            table.to_string(),
-            self.snapshots
-                .config()
-                .list("snapshot.select.statement.overrides"),
-        );
+        let name = table.to_string();
+        let listed = self
+            .snapshots
+            .config()
+            .list("snapshot.select.statement.overrides");
         if job.condition.is_none()
             && listed
                 .iter()
@@ -273,12 +275,12 @@ impl<R: Reader> Chunks<R> {
                     .window
                     .open(plan.table.clone(), plan.identity.clone());
             }
-            let (mut reader, floor) = (
-                self.reader.take().unwrap_or_else(|| log.reader()),
-                log.floor(),
-            );
+            let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
+            let floor = log.floor();
             let limit = self.snapshots.config().count(CHUNK_SIZE).min(*room);
-            let (job, table, plan) = (job.clone(), table.clone(), plan.clone());
+            let job = job.clone();
+            let table = table.clone();
+            let plan = plan.clone();
             let work = async move {
                 read(&mut reader, floor, &table, &job, plan, limit)
                     .await
@@ -298,13 +300,16 @@ impl<R: Reader> Chunks<R> {
                 None => return,
                 Some(Ok((reader, tables))) => {
                     self.snapshots.resolve(orders, Ok(&tables));
-                    (self.reader, self.stage, self.failures) = (Some(reader), Stage::Idle, 0);
+                    self.reader = Some(reader);
+                    self.stage = Stage::Idle;
+                    self.failures = 0;
                     return self.check_signal_table(&tables);
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::Retriable => error,
                 Some(Err(error)) => {
                     self.snapshots.resolve(orders, Err(&error.to_string()));
-                    (self.stage, self.has_checked_signal_table) = (Stage::Idle, true);
+                    self.stage = Stage::Idle;
+                    self.has_checked_signal_table = true;
                     return;
                 }
             },
@@ -317,7 +322,8 @@ impl<R: Reader> Chunks<R> {
                     );
                 }
                 Some(Ok((reader, read))) => {
-                    (self.reader, self.stage) = (Some(reader), Stage::Waiting(read));
+                    self.reader = Some(reader);
+                    self.stage = Stage::Waiting(read);
                     return;
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::Retriable => error,
@@ -429,10 +435,13 @@ impl<R: Reader> Chunks<R> {
             // Reuse equal schemas, because converters cache by schema pointer.
             let is_same =
                 table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;
-            let (table, events) = (if is_same { &*plan.table } else { &table }, log.events());
+            let table = if is_same { &*plan.table } else { &table };
+            let events = log.events();
             rows.into_iter()
                 .for_each(|row| events.change(table, Change::Read(row), source.clone(), out));
-            (active.last_progress, active.unmatched, self.failures) = (now, 0, 0);
+            active.last_progress = now;
+            active.unmatched = 0;
+            self.failures = 0;
         }
         Ok(())
     }

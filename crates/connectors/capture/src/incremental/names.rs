@@ -69,8 +69,9 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
         .iter()
         .map(|name| TableNamePattern::new(name))
         .collect();
-    let (mut resolved, mut taken, mut names) =
-        (ResolvedJobs::default(), HashSet::new(), Vec::new());
+    let mut resolved = ResolvedJobs::default();
+    let mut taken = HashSet::new();
+    let mut names = Vec::new();
     let mut numbers = 1..;
     let mut request = |table: &str| {
         let id = if order.is_signal {
@@ -109,8 +110,9 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
                 .iter()
                 .find(|(tables, _)| tables.matches(name))
                 .map(|(_, it)| it.filter.clone());
-            let (id, name, surrogate_key) =
-                (request.id, request.table, order.surrogate_key.clone());
+            let id = request.id;
+            let name = request.table;
+            let surrogate_key = order.surrogate_key.clone();
             resolved.jobs.push(Job {
                 id,
                 name,

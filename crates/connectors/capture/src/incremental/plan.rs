@@ -46,7 +46,8 @@ impl Plan {
         table: Table,
         surrogate_key: Option<&str>,
     ) -> Result<Plan> {
-        let (mut order, mut is_unique) = (definition.key.clone(), !definition.key.is_empty());
+        let mut order = definition.key.clone();
+        let mut is_unique = !definition.key.is_empty();
         if let Some(name) = surrogate_key {
             let columns = || definition.columns.iter();
             let place = columns()

@@ -213,10 +213,8 @@ async fn read_next_chunk<R: Reader>(
             limit,
         })
         .await?;
-    let (has_more, room) = (
-        (piece.is_cut || piece.rows.len() >= limit) && piece.key != last,
-        piece.room(),
-    );
+    let has_more = (piece.is_cut || piece.rows.len() >= limit) && piece.key != last;
+    let room = piece.room();
     if has_more && after == Some(&piece.key) {
         let problem = format!("the server's comparison and sort order disagree for {order}");
         return Err(ConnectError::failed(format!(

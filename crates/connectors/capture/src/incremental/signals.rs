@@ -153,7 +153,8 @@ fn parse_action(kind: &str, data: Json) -> Result<Action, String> {
 
 fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
     check_type(data)?;
-    let (names, mut conditions) = (parse_table_names(data)?, Vec::new());
+    let names = parse_table_names(data)?;
+    let mut conditions = Vec::new();
     if names.is_empty() {
         return Err(
             r#"its data names no table, as {"data-collections": ["public.orders"]} does"#

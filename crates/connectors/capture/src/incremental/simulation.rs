@@ -48,10 +48,8 @@ struct Database {
 
 impl Database {
     fn commit(&mut self, entry: Entry) {
-        let ((mut rows, mut migrations), version) = (
-            self.states[self.log.len()].clone(),
-            self.states.len() as i64,
-        );
+        let (mut rows, mut migrations) = self.states[self.log.len()].clone();
+        let version = self.states.len() as i64;
         match entry {
             Entry::Insert(id) | Entry::Update(id, true) => {
                 rows.insert(id, (version, format!("t{version}")));
@@ -118,7 +116,8 @@ impl Requests for SharedDatabase {
     fn report(&self, _: &SnapshotRequest, progress: SnapshotProgress) {
         if !matches!(progress, SnapshotProgress::Running(_)) {
             let mut database = self.lock();
-            (database.request, database.outcome) = (None, Some(progress));
+            database.request = None;
+            database.outcome = Some(progress);
         }
     }
 }
@@ -183,10 +182,9 @@ impl Reader for SharedDatabase {
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Value>>> {
         self.delay().await?;
-        let ([after, last], mut piece) = (
-            [scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap())),
-            ChunkRows::default(),
-        );
+        let [after, last] =
+            [scan.after, scan.last].map(|key| key.map(|key| key[0].parse().unwrap()));
+        let mut piece = ChunkRows::default();
         for (id, row) in self
             .visible_rows()
             .iter()
@@ -246,12 +244,11 @@ impl Stream {
                 placeholder: PLACEHOLDER.into(),
             },
         );
-        let (snapshots, position) = (
-            Snapshots::open(config, &context, stored).unwrap(),
-            stored.get(&partition()).unwrap()["pos"].as_u64(),
-        );
-        let (world, events, position) =
-            (world.clone(), events.unwrap(), position.unwrap() as usize);
+        let snapshots = Snapshots::open(config, &context, stored).unwrap();
+        let position = stored.get(&partition()).unwrap()["pos"].as_u64();
+        let world = world.clone();
+        let events = events.unwrap();
+        let position = position.unwrap() as usize;
         (
             Stream {
                 world,
@@ -327,10 +324,8 @@ impl Stream {
             Entry::Truncate => Change::Truncate,
             Entry::Migration => return,
         };
-        let (table, source) = (
-            self.table.take().unwrap_or_else(|| self.table().into()),
-            self.source(),
-        );
+        let table = self.table.take().unwrap_or_else(|| self.table().into());
+        let source = self.source();
         self.events
             .change(self.table.insert(table), change, source, out);
     }
@@ -445,9 +440,11 @@ fn world(seed: u64) -> SharedDatabase {
 }
 
 async fn simulate(seed: u64) {
-    let (world, mut random) = (world(seed), Random::new(!seed));
-    let (is_exactly_once, has_placeholders, skips_updates) =
-        (random.one_in(2), random.one_in(3), random.one_in(5));
+    let world = world(seed);
+    let mut random = Random::new(!seed);
+    let is_exactly_once = random.one_in(2);
+    let has_placeholders = random.one_in(3);
+    let skips_updates = random.one_in(5);
     let size = (1 + random.below(12)).to_string();
     let keys = [
         ("topic.prefix", "p"),
@@ -470,7 +467,9 @@ async fn simulate(seed: u64) {
     // A new task idles until its real start time. Running the simulated clock far ahead of that
     // keeps the test deterministic on slow machines.
     let mut now = Instant::now() + Duration::from_secs(86_400);
-    let (mut stored, mut committed, mut topic) = (Offsets::default(), 0, Vec::new());
+    let mut stored = Offsets::default();
+    let mut committed = 0;
+    let mut topic = Vec::new();
     stored.insert(
         partition(),
         JsonMap::from_iter([("pos".to_owned(), 0.into())]),
@@ -529,10 +528,8 @@ async fn simulate(seed: u64) {
         .filter(|record| op(record) == "r")
         .map(|record| row_of(record).0)
         .collect();
-    let (table, copy) = (
-        &database.states[database.log.len()].0,
-        replay_into_sink(&topic),
-    );
+    let table = &database.states[database.log.len()].0;
+    let copy = replay_into_sink(&topic);
     match skips_updates {
         true => assert!(copy.keys().eq(table.keys()), "seed {seed}: {copy:?}"),
         false => assert_eq!(&copy, table, "seed {seed}"),

@@ -160,7 +160,8 @@ impl Snapshots {
                 && queue.signals != state.signals_taken
                 && !state.queue.signals.is_empty()
             {
-                (state.signals_taken, state.is_dirty) = (queue.signals, true);
+                state.signals_taken = queue.signals;
+                state.is_dirty = true;
             }
         }
         if let Some(positions) = offsets
@@ -168,7 +169,8 @@ impl Snapshots {
             .and_then(|offset| parse_signal_offsets(offset).ok())
         {
             if state.queue.signals == positions {
-                (state.queue.signals, state.is_dirty) = (SignalOffsets::new(), true);
+                state.queue.signals = SignalOffsets::new();
+                state.is_dirty = true;
             }
             state.signals_stored = positions;
         }
@@ -198,15 +200,13 @@ impl Snapshots {
     pub(super) fn take_requests(&self) {
         self.stop_cancelled_jobs();
         let mut guard = self.lock();
-        let (
-            State {
-                queue,
-                ended,
-                is_dirty,
-                ..
-            },
-            requests,
-        ) = (&mut *guard, self.0.context.snapshot_requests());
+        let State {
+            queue,
+            ended,
+            is_dirty,
+            ..
+        } = &mut *guard;
+        let requests = self.0.context.snapshot_requests();
         let is_open = |id: &String| requests.iter().any(|request| request.id == *id);
         let before = (queue.jobs.len(), queue.orders.len());
         queue
@@ -283,7 +283,8 @@ impl Snapshots {
         if cursor.is_none() {
             job.parts.remove(0);
         }
-        (job.rows, job.cursor) = (job.rows + rows as u64, cursor);
+        job.rows = job.rows + rows as u64;
+        job.cursor = cursor;
         self.0
             .context
             .report_snapshot(&job.request(), SnapshotProgress::Running(job.rows));
@@ -324,7 +325,8 @@ impl Snapshots {
         if let Some(signal) = signal {
             self.apply_signal(&mut state, signal);
         }
-        (state.queue.signals, state.is_dirty) = (positions.clone(), true);
+        state.queue.signals = positions.clone();
+        state.is_dirty = true;
     }
 
     fn apply_signal(&self, state: &mut State, Signal { id, millis, action }: Signal) {

@@ -44,10 +44,8 @@ impl SourceTask for SnapshotTask {
                           the connector's offsets to read all again";
             snapshots.resolve(&snapshots.orders(), Err(reason));
         }
-        let (mut batch, most) = (
-            self.task.poll().await?,
-            snapshots.config().count("max.batch.size"),
-        );
+        let mut batch = self.task.poll().await?;
+        let most = snapshots.config().count("max.batch.size");
         // Keep a change's records (up to three) with their offset. Only chunks are split.
         while batch.records.len() > most + 2 {
             let mut part = SourceBatch::default();

@@ -67,7 +67,8 @@ impl Listener {
         let consumer = Consumer::new(&self.client_config()?)
             .await
             .map_err(ConnectError::failed)?;
-        let (mut positions, mut assigned) = (self.snapshots.signal_positions(), 0);
+        let mut positions = self.snapshots.signal_positions();
+        let mut assigned = 0;
         loop {
             let count = consumer
                 .partitions_for(&self.topic)
@@ -102,10 +103,8 @@ impl Listener {
     }
 
     fn signal(&mut self, record: &ConsumerRecord) -> Option<Signal> {
-        let (prefix, value) = (
-            self.snapshots.config().string("topic.prefix"),
-            record.value.as_deref()?,
-        );
+        let prefix = self.snapshots.config().string("topic.prefix");
+        let value = record.value.as_deref()?;
         let place = format!("{}-{}@{}", self.topic, record.partition, record.offset);
         let key = record.key.as_deref();
         if key == Some(prefix.as_bytes()) {

@@ -54,7 +54,8 @@ fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Conver
             "{DELEGATE} names no converter. The classes are: {classes}"
         )));
     };
-    let (definition, settings) = (config_def(), config.with_prefix(DELEGATE_PREFIX));
+    let definition = config_def();
+    let settings = config.with_prefix(DELEGATE_PREFIX);
     // Like the worker, tolerate keys left over from a different converter class.
     if let Some(key) = settings
         .keys()

@@ -231,10 +231,8 @@ impl Row<'_> {
 
     /// For a null, drops the column's default, which a converter would otherwise write.
     pub(super) fn data(&self, place: usize) -> Data {
-        let (schema, value) = (
-            &self.fields.schema().fields()[place].schema,
-            self.fields.values()[place].clone(),
-        );
+        let schema = &self.fields.schema().fields()[place].schema;
+        let value = self.fields.values()[place].clone();
         if value.is_null() && schema.default.is_some() {
             let mut schema = Schema::clone(schema);
             schema.default = None;

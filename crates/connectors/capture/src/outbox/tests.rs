@@ -34,7 +34,8 @@ fn converter(keys: &str) -> Result<BinaryDataConverter> {
 }
 
 fn encoded(keys: &str, data: &Data) -> Result<Option<Bytes>> {
-    let (mut converter, mut headers) = (converter(keys)?, Vec::new());
+    let mut converter = converter(keys)?;
+    let mut headers = Vec::new();
     match pin!(converter.encode("t", data, &mut headers))
         .poll(&mut task::Context::from_waker(Waker::noop()))
     {
@@ -256,7 +257,9 @@ fn further_columns_go_into_headers_the_envelope_and_the_partition() {
         ];
         router.apply(event("c", columns), None).unwrap().unwrap()
     };
-    let (first, other, second) = (apply("order"), apply("user"), apply("order"));
+    let first = apply("order");
+    let other = apply("user");
+    let second = apply("order");
     assert_eq!(
         (headers(&first).as_str(), first.partition),
         ("id=e1 ce_type=Paid n=3", Some(3))

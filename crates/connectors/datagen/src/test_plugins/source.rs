@@ -140,7 +140,9 @@ impl SourceTask for Task {
         if self.due() < BATCH_RECORDS {
             sleep(POLL_WAIT).await;
         }
-        let (mut batch, mut sent, time_ms) = (SourceBatch::default(), Vec::new(), events::now_ms());
+        let mut batch = SourceBatch::default();
+        let mut sent = Vec::new();
+        let time_ms = events::now_ms();
         let end = self.next.saturating_add(self.due());
         for seqno in self.next..end {
             batch.records.push(self.record(seqno, time_ms));

@@ -171,7 +171,8 @@ impl Endpoint {
 #[async_trait]
 impl BatchDestination for Endpoint {
     fn prepare(&mut self, given: &SinkRecord) -> Result<Option<BatchItem>> {
-        let (settings, record) = (&self.settings, &given.record);
+        let settings = &self.settings;
+        let record = &given.record;
         let body = match (&record.value.value, settings.format) {
             (Value::Null, _) => match settings.on_null.as_str() {
                 "delete" => None,

@@ -33,11 +33,9 @@ impl Oauth {
                 .optional(key)
                 .ok_or_else(|| problem(key, "a login with OAuth 2 needs it"))
         };
-        let (url, id, secret) = (
-            needed(keys.url)?,
-            needed("oauth2.client.id")?,
-            needed("oauth2.client.secret")?,
-        );
+        let url = needed(keys.url)?;
+        let id = needed("oauth2.client.id")?;
+        let secret = needed("oauth2.client.secret")?;
         url::parse(url).map_err(|reason| problem(keys.url, reason))?;
         let mut headers = HeaderMap::new();
         headers.insert(

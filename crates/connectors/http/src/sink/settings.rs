@@ -304,7 +304,8 @@ impl Settings {
             }
             // Brackets in the user's prefix serve as the array's brackets.
             if !prefix.trim_end().ends_with('[') {
-                (prefix, suffix) = (format!("{prefix}["), format!("]{suffix}"));
+                prefix = format!("{prefix}[");
+                suffix = format!("]{suffix}");
             }
             separator = ",".to_owned();
         }
@@ -394,10 +395,8 @@ impl Settings {
             mode: "oauth2.client.authorization.mode",
             property: "oauth2.response.token.property",
         };
-        let (is_batching, timeout) = (
-            config.boolean("batching.enabled"),
-            Duration::from_secs(config.count("http.timeout") as u64),
-        );
+        let is_batching = config.boolean("batching.enabled");
+        let timeout = Duration::from_secs(config.count("http.timeout") as u64);
         Ok(Settings {
             client: Client::new(
                 PROXY.read(config)?,

@@ -116,14 +116,12 @@ impl<'a> Change<'a> {
                  Filter transform",
             ));
         }
-        let (record, row) = (
-            &sunk.record,
-            KeyOrValue {
-                name: "value",
-                value: event.row,
-                schema: event.schema,
-            },
-        );
+        let record = &sunk.record;
+        let row = KeyOrValue {
+            name: "value",
+            value: event.row,
+            schema: event.schema,
+        };
         let mut entries = match settings.pk_mode {
             PkMode::None => Vec::new(),
             PkMode::Kafka => kafka_coordinates(sunk, settings),
@@ -268,8 +266,9 @@ impl<'a> KeyOrValue<'a> {
     }
 
     fn key(&self, record: &Record, settings: &'a Settings) -> Result<Vec<Entry<'a>>> {
-        let (part, pk_mode, pk_fields) =
-            (self.name, settings.words.pk_mode, settings.words.pk_fields);
+        let part = self.name;
+        let pk_mode = settings.words.pk_mode;
+        let pk_fields = settings.words.pk_fields;
         if self.value.is_null() {
             return Err(ConnectError::data(format!(
                 "the record has no {part}, which {pk_mode}=record_{part} needs"
@@ -300,10 +299,8 @@ impl<'a> KeyOrValue<'a> {
             });
         }
         if settings.original == Flavor::Debezium {
-            let (is_wanted, list) = (
-                |field: &Entry| settings.fields.includes(&record.topic, field.name),
-                settings.words.field_list,
-            );
+            let is_wanted = |field: &Entry| settings.fields.includes(&record.topic, field.name);
+            let list = settings.words.field_list;
             // Debezium would drop the field from the key, and so merge distinct rows.
             if let Some(field) = fields
                 .iter()

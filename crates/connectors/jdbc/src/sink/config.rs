@@ -82,10 +82,8 @@ pub(super) struct FieldFilter {
 
 impl FieldFilter {
     fn from_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
-        let (included, excluded) = (
-            config.list("field.include.list"),
-            config.list("field.exclude.list"),
-        );
+        let included = config.list("field.include.list");
+        let excluded = config.list("field.exclude.list");
         if !included.is_empty() && !excluded.is_empty() {
             return Err(ConfigProblem::new(
                 "field.exclude.list",

@@ -88,11 +88,9 @@ mod tests {
 
     #[test]
     fn a_value_that_does_not_round_trip_is_a_loss() {
-        let (int, respelled, converted) = (
-            || SqlType::Integer(32),
-            Some(Loss::RespelledText),
-            Some(Loss::ConvertedKey),
-        );
+        let int = || SqlType::Integer(32);
+        let respelled = Some(Loss::RespelledText);
+        let converted = Some(Loss::ConvertedKey);
         let cases: [(Value, SqlType, bool, Option<Loss>); 11] = [
             ("01067".into(), int(), false, respelled),
             ("12E4".into(), int(), false, respelled),

@@ -32,7 +32,8 @@ pub(super) struct Event<'a> {
 impl<'a> Event<'a> {
     pub(super) fn from_record(sunk: &'a SinkRecord, original: Flavor) -> Result<Event<'a>> {
         let record = &sunk.record;
-        let (value, schema) = (&record.value.value, record.value.schema.as_deref());
+        let value = &record.value.value;
+        let schema = record.value.schema.as_deref();
         // The Protobuf converter usually omits the namespace from schema names.
         let is_named = |schema: Option<&Schema>, end: &str| {
             schema

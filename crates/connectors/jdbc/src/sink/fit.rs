@@ -123,7 +123,8 @@ impl ValueConverter<'_> {
         is_captured: bool,
         is_in_utc: bool,
     ) -> Result<(Cell, Option<Loss>), ConvertError> {
-        let (schema, value) = (entry.schema, &*entry.value);
+        let schema = entry.schema;
+        let value = &*entry.value;
         let cell = match (&column.ty, value) {
             // Reject the null, because MySQL may store the current time instead.
             (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => {

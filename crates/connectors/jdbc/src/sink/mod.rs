@@ -84,8 +84,8 @@ impl SinkConnector for JdbcSink {
             .originals()
             .get("errors.tolerance")
             .is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
-        let (truncates, (tables, conflicts, after_delete)) =
-            (Truncates::new(config), Default::default());
+        let truncates = Truncates::new(config);
+        let (tables, conflicts, after_delete) = Default::default();
         Ok(Box::new(Task {
             database,
             settings,
@@ -241,14 +241,10 @@ impl Task {
         error: ConnectError,
     ) -> Result<()> {
         connection.command("ROLLBACK").await?;
-        let (settings, event) = (
-            &self.settings,
-            Event::from_record(sunk, self.settings.original)?,
-        );
-        let (id, mut change) = (
-            settings.naming.table_of(&sunk.record.topic, event.source)?,
-            Change::from_record(sunk, &event, settings)?,
-        );
+        let settings = &self.settings;
+        let event = Event::from_record(sunk, self.settings.original)?;
+        let id = settings.naming.table_of(&sunk.record.topic, event.source)?;
+        let mut change = Change::from_record(sunk, &event, settings)?;
         let has_equal_keys = error.to_string().contains(EQUAL_KEYS);
         if has_equal_keys && !change.is_from_cdc {
             // An application may rely on this, as for email addresses.
@@ -290,7 +286,8 @@ impl Task {
     }
 
     async fn retry_deferred(&mut self, is_idle: bool) -> Result<()> {
-        let (began, tables) = (Instant::now(), self.conflicts.due());
+        let began = Instant::now();
+        let tables = self.conflicts.due();
         if tables.is_empty() {
             return Ok(());
         }
@@ -339,7 +336,8 @@ impl Task {
             after_delete,
             ..
         } = self;
-        let (settings, context) = (&*settings, &*context);
+        let settings = &*settings;
+        let context = &*context;
         let fitter = &ValueConverter {
             dialect: settings.dialect,
             zone: &database.zone,
@@ -348,13 +346,12 @@ impl Task {
         let mut plan = TransactionPlan::new(settings, context, fitter, history);
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
-        let (mut written_keys, mut replacements) = (BTreeSet::new(), Vec::new());
+        let mut written_keys = BTreeSet::new();
+        let mut replacements = Vec::new();
         for sunk in records {
-            let (topic, origin, event) = (
-                &*sunk.record.topic,
-                &sunk.origin,
-                Event::from_record(sunk, settings.original)?,
-            );
+            let topic = &*sunk.record.topic;
+            let origin = &sunk.origin;
+            let event = Event::from_record(sunk, settings.original)?;
             if settings.naming.uses_source {
                 let follows_delete = deleting.remove(&origin.partition);
                 if event.kind == Kind::Delete {

@@ -135,7 +135,8 @@ impl Naming {
 }
 
 fn substitute_source_fields(part: &str, source: Option<&Value>) -> Result<String, String> {
-    let (mut name, mut rest) = (String::new(), part);
+    let mut name = String::new();
+    let mut rest = part;
     while let Some((before, after)) = rest.split_once(DOTLESS_SOURCE_PREFIX) {
         let (field, after) = after
             .split_once('}')

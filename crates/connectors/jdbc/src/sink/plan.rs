@@ -190,7 +190,9 @@ impl<'a> TransactionPlan<'a> {
     }
 
     pub(super) async fn commit(mut self, connection: &mut Connection) -> Result<()> {
-        let (dialect, mut is_off, mut written) = (self.settings.dialect, false, Ok(()));
+        let dialect = self.settings.dialect;
+        let mut is_off = false;
+        let mut written = Ok(());
         for run in &mut self.runs {
             run.check_cleared(connection, &self.history.documents)
                 .await?;

@@ -66,7 +66,8 @@ impl Replica {
         settings: &Settings,
         context: &Context,
     ) -> Result<Rules> {
-        let (dialect, mode) = (settings.dialect, settings.replica_mode);
+        let dialect = settings.dialect;
+        let mode = settings.replica_mode;
         let is_forced = mode == ReplicaMode::Always;
         let applies = is_forced
             || mode != ReplicaMode::Never && (change.is_from_cdc || self.replicated.contains(id));
@@ -433,7 +434,8 @@ async fn advice(connection: &mut Connection, drops: &[String], dialect: Dialect)
     }
     let query = "SELECT format(CASE WHEN current_setting('server_version_num')::int < 150000
         THEN 'ALTER ROLE %I SET session_replication_role = replica' ELSE 'GRANT SET ON PARAMETER session_replication_role TO %I' END, current_user)";
-    let (grant, drops) = (connection.texts(query, 0).await?.concat(), drops.concat());
+    let grant = connection.texts(query, 0).await?.concat();
+    let drops = drops.concat();
     let as_owner = if drops.is_empty() {
         "drop them, ".to_owned()
     } else {

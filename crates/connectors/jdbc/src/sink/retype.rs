@@ -88,7 +88,8 @@ pub(super) async fn alter_sql(
     how: Alteration<'_>,
     dialect: Dialect,
 ) -> Result<String> {
-    let (table, name) = (id.quoted(dialect), dialect.quote(column));
+    let table = id.quoted(dialect);
+    let name = dialect.quote(column);
     if dialect == Dialect::Postgres {
         let ty = match how {
             Alteration::Widen(ty) => ty.to_owned(),

@@ -155,7 +155,8 @@ impl<'a> ChangeRun<'a> {
         connection: &mut Connection,
         known: &DocumentColumns,
     ) -> Result<()> {
-        let (settings, layout) = (self.settings, &mut self.layout);
+        let settings = self.settings;
+        let layout = &mut self.layout;
         let is_field =
             |name: &String| settings.fields.has_include_list() || known.has(&layout.table, name);
         let (fields, unknown): (Vec<_>, Vec<_>) =
@@ -468,7 +469,8 @@ fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
 }
 
 async fn execute(connection: &mut Connection, statements: Vec<Statement>) -> Result<Vec<u64>> {
-    let (mut counts, mut statements) = (Vec::new(), statements.into_iter().peekable());
+    let mut counts = Vec::new();
+    let mut statements = statements.into_iter().peekable();
     while statements.peek().is_some() {
         counts.extend(
             connection

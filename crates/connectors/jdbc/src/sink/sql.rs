@@ -128,7 +128,8 @@ impl StatementLayout<'_> {
     pub(super) fn find_value(&self, columns: &[String], rows: &[Row]) -> String {
         let dialect = self.dialect;
         let case = |name: &String| {
-            let (column, text) = (dialect.quote(name), dialect.string(name));
+            let column = dialect.quote(name);
+            let text = dialect.string(name);
             format!(" WHEN {column} IS NOT NULL THEN {text}")
         };
         let key = |row: &Row| {
@@ -187,8 +188,10 @@ impl StatementLayout<'_> {
         };
         // PostgreSQL rejects an upsert that contains the same key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
-        let (mut statements, mut batch, mut keys, mut size_bytes) =
-            (Vec::new(), Vec::new(), HashSet::new(), 0);
+        let mut statements = Vec::new();
+        let mut batch = Vec::new();
+        let mut keys = HashSet::new();
+        let mut size_bytes = 0;
         for row in rows {
             let key = needs_distinct.then(|| format!("{:?}", &row[..self.key_count]));
             let row_bytes: usize = row.iter().map(Cell::size_bytes).sum();
@@ -283,10 +286,11 @@ impl StatementLayout<'_> {
     }
 
     fn on_conflict(&self) -> String {
-        let ((open, close), loose_keys) = (self.exactly(), || {
+        let (open, close) = self.exactly();
+        let loose_keys = || {
             self.loose_keys()
                 .map(|(_, key)| self.dialect.quote(&key.name))
-        });
+        };
         let changed = self
             .non_key_columns()
             .iter()

@@ -39,12 +39,10 @@ impl SchemaEvolver<'_> {
         table: &mut Option<Table>,
         change: &Change<'_>,
     ) -> Result<()> {
-        let (
-            settings,
-            KeyNames {
-                create, pk_fields, ..
-            },
-        ) = (self.settings, self.settings.words);
+        let settings = self.settings;
+        let KeyNames {
+            create, pk_fields, ..
+        } = self.settings.words;
         let table = match table {
             Some(table) => table,
             None if !settings.creates => {
@@ -102,11 +100,9 @@ impl SchemaEvolver<'_> {
         at: usize,
         misfit: ConvertError,
     ) -> Result<()> {
-        let (entry, dialect, is_key) = (
-            &change.entries[at],
-            self.settings.dialect,
-            at < change.key_count,
-        );
+        let entry = &change.entries[at];
+        let dialect = self.settings.dialect;
+        let is_key = at < change.key_count;
         let column = find_column(&table.columns, entry.name)
             .cloned()
             .ok_or_else(|| ConnectError::retriable("a column was dropped"))?;
@@ -327,7 +323,8 @@ impl SchemaEvolver<'_> {
         let is_untyped =
             matches!(&*entry.value, Value::Array(items) if items.iter().all(Value::is_null));
         if self.is_whole && is_untyped && self.settings.dialect == Dialect::Postgres {
-            (ty, type_name) = (SqlType::Json, "JSONB".to_owned());
+            ty = SqlType::Json;
+            type_name = "JSONB".to_owned();
         }
         let spatial = debezium_name(schema).and_then(|name| name.strip_prefix("data.geometry."));
         if let (Dialect::Postgres, Some(name @ ("Geometry" | "Geography"))) =
@@ -339,7 +336,8 @@ impl SchemaEvolver<'_> {
                  typtype = 'b'"
             );
             if let Some(found) = self.connection.texts(&query, 0).await?.pop() {
-                (ty, type_name) = (SqlType::Geometry, found);
+                ty = SqlType::Geometry;
+                type_name = found;
             }
         }
         Ok((ty, format!("{} {type_name}", self.quoted(entry))))
@@ -352,7 +350,8 @@ impl SchemaEvolver<'_> {
         takes_not_null: bool,
         takes_default: bool,
     ) -> Result<String> {
-        let (dialect, (ty, mut sql)) = (self.settings.dialect, self.column(entry, None).await?);
+        let dialect = self.settings.dialect;
+        let (ty, mut sql) = self.column(entry, None).await?;
         if takes_not_null && entry.schema.is_some_and(|schema| !schema.optional) {
             sql.push_str(" NOT NULL");
         }
@@ -391,7 +390,8 @@ fn other_type(entry: &Entry, column: &Column, is_key: bool, dialect: Dialect) ->
 
 /// Divides MySQL's key length among the key's strings and byte arrays.
 fn bytes_per_key_column(keys: &[Entry]) -> usize {
-    let (mut left, mut count) = (MAX_KEY_BYTES, 0_usize);
+    let mut left = MAX_KEY_BYTES;
+    let mut count = 0_usize;
     for schema in keys.iter().filter_map(|key| key.schema) {
         match column_type(schema, None, Dialect::Mysql).0 {
             SqlType::Text(_) | SqlType::Bytes => count += 1,
@@ -412,7 +412,8 @@ pub(super) async fn collation_advice(
     if dialect == Dialect::Sqlite {
         return Ok("create the table without COLLATE on its key".to_owned());
     }
-    let (collation, mut statements) = (key_collation(connection, dialect).await?, Vec::new());
+    let collation = key_collation(connection, dialect).await?;
+    let mut statements = Vec::new();
     let columns = connection
         .describe(id)
         .await?

@@ -213,10 +213,8 @@ mod tests {
     use crate::dialect::Dialect;
 
     fn truncates(keys: &str) -> Truncates {
-        let (has_transforms, single_source) = (
-            keys == "transforms",
-            patterns(keys.strip_prefix("single=").unwrap_or("")).unwrap(),
-        );
+        let has_transforms = keys == "transforms";
+        let single_source = patterns(keys.strip_prefix("single=").unwrap_or("")).unwrap();
         Truncates {
             has_transforms,
             single_source,
@@ -226,10 +224,8 @@ mod tests {
 
     #[test]
     fn a_table_is_truncated_only_if_known_to_have_one_source() {
-        let (shared, unknown) = (
-            Some(Loss::TruncateOfSharedTable),
-            Some(Loss::TruncateOfUnknownSources),
-        );
+        let shared = Some(Loss::TruncateOfSharedTable);
+        let unknown = Some(Loss::TruncateOfUnknownSources);
         let cases = [
             ("copy", "", "shop.a.orders", "", None),
             ("copy", "transforms", "shop.a.orders", "", None),
@@ -304,10 +300,8 @@ mod tests {
                 Dialect::Postgres,
                 true,
             );
-            let (table, others) = (
-                naming.table_of(topic, Some(&source)).unwrap(),
-                Vec::from_iter(other.split_terminator(',').map(str::to_owned)),
-            );
+            let table = naming.table_of(topic, Some(&source)).unwrap();
+            let others = Vec::from_iter(other.split_terminator(',').map(str::to_owned));
             let found = truncates(keys).other_sources(
                 &table,
                 &naming,
@@ -321,7 +315,8 @@ mod tests {
 
     #[test]
     fn a_second_source_blocks_truncates_and_is_reported_once_after_one() {
-        let (mut truncates, table) = (truncates("single=.*"), TableId::new(None, "t"));
+        let mut truncates = truncates("single=.*");
+        let table = TableId::new(None, "t");
         let origin = |topic: &str| Origin::new(TopicPartition::new(topic, 0), 0);
         assert!(!truncates.see(&table, &origin("a"), None));
         truncates.mark_truncated(&table);

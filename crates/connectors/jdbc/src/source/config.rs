@@ -284,7 +284,8 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(config: &Config, database: &Database) -> Result<Settings, ConfigProblem> {
-        let (mode, dialect) = (config.string("mode"), database.dialect());
+        let mode = config.string("mode");
+        let dialect = database.dialect();
         let named = config
             .optional("incrementing.column.name")
             .map(str::to_owned)

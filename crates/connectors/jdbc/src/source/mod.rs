@@ -47,10 +47,8 @@ impl JdbcSource {
 
     fn read(&self, config: &Config) -> Result<(Database, Settings, TableFilter), ConfigProblem> {
         let database = Database::new(self.drivers, config, false)?;
-        let (settings, filter) = (
-            Settings::new(config, &database)?,
-            TableFilter::new(config, database.dialect())?,
-        );
+        let settings = Settings::new(config, &database)?;
+        let filter = TableFilter::new(config, database.dialect())?;
         Ok((database, settings, filter))
     }
 }

@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn the_newest_form_of_a_partition_wins() {
-        let (mut offsets, id) = (Offsets::default(), TableId::parse("public.orders"));
+        let mut offsets = Offsets::default();
+        let id = TableId::parse("public.orders");
         let forms = [
             json!({"table": "orders"}),
             json!({"protocol": "1", "table": "shop.public.orders"}),

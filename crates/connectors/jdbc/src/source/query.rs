@@ -38,10 +38,8 @@ impl Query {
         settings: &Settings,
         connection: &mut Connection,
     ) -> Result<Query> {
-        let (dialect, query) = (
-            settings.dialect,
-            settings.query.as_deref().unwrap_or_default(),
-        );
+        let dialect = settings.dialect;
+        let query = settings.query.as_deref().unwrap_or_default();
         // The newline terminates any trailing SQL comment in the query.
         let from = table.map_or_else(
             || format!("({query}\n) t"),
@@ -86,10 +84,8 @@ impl Query {
             .incrementing
             .as_ref()
             .map(|choice| id_sql(choice.of(&name)?.first(), &declared, refuses_nulls, dialect));
-        let (timestamp, id) = (
-            timestamp.transpose().map_err(ConnectError::config)?,
-            id.transpose().map_err(ConnectError::config)?,
-        );
+        let timestamp = timestamp.transpose().map_err(ConnectError::config)?;
+        let id = id.transpose().map_err(ConnectError::config)?;
         let later_id = id.as_ref().map(|id| {
             position.id.map_or_else(
                 || format!("{id} IS NOT NULL"),
@@ -119,7 +115,8 @@ impl Query {
                 }
             }
         };
-        let (has_timestamp, has_id) = (timestamp.is_some(), id.is_some());
+        let has_timestamp = timestamp.is_some();
+        let has_id = id.is_some();
         let order = timestamp
             .map(|it| it.time)
             .into_iter()
@@ -358,7 +355,8 @@ fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings
 }
 
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
-    let (zone, instant) = (&settings.zone, moment.instant(&settings.zone));
+    let zone = &settings.zone;
+    let instant = moment.instant(&settings.zone);
     let text = match settings.dialect {
         Dialect::Sqlite => to_units(instant, 1_000_000).map(|ms| ms.to_string()),
         Dialect::Mysql => moment

@@ -134,7 +134,8 @@ fn matches_table(name: &TableId, entry: &TableEntry) -> bool {
 
 fn like_as_regex(like: &str) -> String {
     let literal = |character: char| format!("\\x{{{:x}}}", u32::from(character));
-    let (mut regex, mut characters) = (String::new(), like.chars());
+    let mut regex = String::new();
+    let mut characters = like.chars();
     while let Some(character) = characters.next() {
         regex += &match character {
             '%' => ".*".to_owned(),

@@ -48,10 +48,8 @@ impl LogComparer {
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;
             self.target.seek(partitions[1], Some(pair.downstream))?;
-            let (source_end, target_end) = (
-                offset.min(self.source.last_stable_offset().await?),
-                self.target.last_stable_offset().await?,
-            );
+            let source_end = offset.min(self.source.last_stable_offset().await?);
+            let target_end = self.target.last_stable_offset().await?;
             while let Some(original) = self.source.next(source_end).await? {
                 let Some(copy) = self
                     .target

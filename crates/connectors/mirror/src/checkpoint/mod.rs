@@ -66,10 +66,8 @@ impl Connector for MirrorCheckpoint {
             return Ok(Vec::new());
         }
         let flow = Flow::new(config, &context.admin)?;
-        let (source, target) = (
-            flow.admin(Side::Source).await?,
-            flow.admin(Side::Target).await?,
-        );
+        let source = flow.admin(Side::Source).await?;
+        let target = flow.admin(Side::Target).await?;
         ensure_compacted(
             &flow,
             Side::Target,
@@ -153,8 +151,9 @@ impl SourceConnector for MirrorCheckpoint {
             .flat_map(|all| all.split(','))
             .map(str::to_owned)
             .collect_set();
-        let (topic, (sender, checkpoints), mut rounds) =
-            (flow.checkpoints_topic(), mpsc::channel(1), JoinSet::new());
+        let topic = flow.checkpoints_topic();
+        let (sender, checkpoints) = mpsc::channel(1);
+        let mut rounds = JoinSet::new();
         let progress = Progress::register(&flow, &context, &groups);
         rounds.spawn(
             CheckpointLoop::start(flow, groups, context)

@@ -73,7 +73,8 @@ impl Progress {
     /// Records a round, started at `began`, that succeeded for this group.
     pub(super) fn record_round(&self, name: &str, began: Instant, untranslated: usize) {
         if let Some(group) = self.groups.lock().get_mut(name) {
-            (group.translated_at, group.untranslated) = (began, untranslated);
+            group.translated_at = began;
+            group.untranslated = untranslated;
         }
     }
 
@@ -90,7 +91,8 @@ impl Progress {
 
 impl Gauges for Progress {
     fn read(&self, report: &mut SampleCallback<'_>) {
-        let ([source, target], now) = (&self.aliases, Instant::now());
+        let [source, target] = &self.aliases;
+        let now = Instant::now();
         for (name, group) in self.groups.lock().iter() {
             let of_group: [(&str, &str); 3] =
                 [("source", source), ("target", target), ("group", name)];

@@ -34,7 +34,8 @@ impl Reader {
         partition: &TopicPartition,
         offset: Option<i64>,
     ) -> Result<(), ConsumerError> {
-        (self.partition, self.fetched) = (partition.clone(), vec::IntoIter::default());
+        self.partition = partition.clone();
+        self.fetched = vec::IntoIter::default();
         self.consumer.assign([partition.clone()]);
         match offset {
             Some(offset) => self.consumer.seek(partition, offset),
@@ -45,10 +46,8 @@ impl Reader {
     }
 
     pub(super) async fn last_stable_offset(&self) -> Result<i64, ConsumerError> {
-        let (admin, latest) = (
-            Admin::new(self.consumer.cluster().clone()),
-            [(self.partition.clone(), OffsetSpec::Latest)].into(),
-        );
+        let admin = Admin::new(self.consumer.cluster().clone());
+        let latest = [(self.partition.clone(), OffsetSpec::Latest)].into();
         let listed = admin
             .list_offsets(&latest, IsolationLevel::ReadCommitted)
             .await

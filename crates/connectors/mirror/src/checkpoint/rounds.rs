@@ -75,10 +75,8 @@ impl CheckpointLoop {
         groups: BTreeSet<String>,
         context: Context,
     ) -> Result<CheckpointLoop> {
-        let (source, target) = (
-            flow.admin(Side::Source).await?,
-            flow.admin(Side::Target).await?,
-        );
+        let source = flow.admin(Side::Source).await?;
+        let target = flow.admin(Side::Target).await?;
         let (side, topic) = flow.offset_syncs();
         let syncs = open(&flow, side, &topic).await?;
         let (runs, starts, written, searches) = Default::default();
@@ -112,16 +110,14 @@ impl CheckpointLoop {
                 .warn(&format!("{error}; checkpoints may move backwards"));
         }
         let commit_interval = self.flow.interval("sync.group.offsets");
-        let (mut next_checkpoints, mut next_commits) =
-            (Instant::now(), commit_interval.map(|_| Instant::now()));
+        let mut next_checkpoints = Instant::now();
+        let mut next_commits = commit_interval.map(|_| Instant::now());
         loop {
             sleep_until(next_commits.map_or(next_checkpoints, |next| next.min(next_checkpoints)))
                 .await;
             let now = Instant::now();
-            let (emits, commits) = (
-                now >= next_checkpoints,
-                next_commits.is_some_and(|next| now >= next),
-            );
+            let emits = now >= next_checkpoints;
+            let commits = next_commits.is_some_and(|next| now >= next);
             for (
                 group,
                 GroupResult {
@@ -246,10 +242,8 @@ impl CheckpointLoop {
         let of_source: BTreeSet<_> = uncovered
             .map(|(partition, _)| partition.clone())
             .collect_set();
-        let (copies, originals) = (
-            fetch_offset_ranges(&self.target, of_target).await,
-            fetch_offset_ranges(&self.source, of_source).await,
-        );
+        let copies = fetch_offset_ranges(&self.target, of_target).await;
+        let originals = fetch_offset_ranges(&self.source, of_source).await;
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];
         self.comparing_time = Duration::ZERO;
         let mut all = Vec::new();
@@ -498,10 +492,8 @@ async fn read_to_end(
     reader: &mut Reader,
     visit: &mut RecordVisitor<'_>,
 ) -> Result<()> {
-    let (doing, limit) = (
-        format!("read {topic}"),
-        flow.config.millis("admin.timeout.ms"),
-    );
+    let doing = format!("read {topic}");
+    let limit = flow.config.millis("admin.timeout.ms");
     let end = reader
         .last_stable_offset()
         .await

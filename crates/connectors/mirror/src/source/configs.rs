@@ -142,8 +142,10 @@ mod tests {
     use super::*;
 
     fn retention(value: &str, source: ConfigSource) -> [ConfigEntry; 1] {
-        let (name, value) = ("retention.ms".to_owned(), Some(value.to_owned()));
-        let (synonyms, type_) = (Vec::new(), ConfigType::Long);
+        let name = "retention.ms".to_owned();
+        let value = Some(value.to_owned());
+        let synonyms = Vec::new();
+        let type_ = ConfigType::Long;
         [ConfigEntry {
             name,
             value,
@@ -193,10 +195,8 @@ mod tests {
             &Properties::new(),
         )
         .unwrap();
-        let (short, of_broker) = (
-            retention("60", DynamicTopicConfig),
-            retention("1000", StaticBrokerConfig),
-        );
+        let short = retention("60", DynamicTopicConfig);
+        let of_broker = retention("1000", StaticBrokerConfig);
         let mut followed = ConfigHistory::default();
         assert_eq!(
             followed.wanted(&flow, &short, None)["retention.ms"].as_deref(),

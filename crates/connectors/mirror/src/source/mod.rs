@@ -138,10 +138,8 @@ impl Connector for MirrorSource {
             // A failed refresh stays due, so it is retried before it counts as a stall.
             self.began.insert(TOPICS, began);
         }
-        let (has_configs, has_acls) = (
-            self.begin_if_due(&flow, CONFIGS),
-            self.begin_if_due(&flow, ACLS),
-        );
+        let has_configs = self.begin_if_due(&flow, CONFIGS);
+        let has_acls = self.begin_if_due(&flow, ACLS);
         let topics = self.topics.get_or_insert_default();
         if has_configs {
             clusters

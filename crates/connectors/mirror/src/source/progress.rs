@@ -151,7 +151,8 @@ impl PartitionMetrics {
             .filter(|(_, end)| Some(*end) <= self.copied)
         {
             self.unreached.pop_front();
-            (self.complete_at, self.backlog_ms) = (seen_at, Some(0.0));
+            self.complete_at = seen_at;
+            self.backlog_ms = Some(0.0);
             self.moved_at = self.moved_at.max(seen_at);
         }
     }
@@ -242,7 +243,8 @@ async fn poll_end_offsets(
 
 impl Gauges for Progress {
     fn read(&self, report: &mut SampleCallback<'_>) {
-        let ([source, target], now) = (&self.aliases, Instant::now());
+        let [source, target] = &self.aliases;
+        let now = Instant::now();
         for lane in self.lanes().iter() {
             let labels: &[(&str, &str)] = &[
                 ("source", source),
@@ -344,7 +346,8 @@ mod tests {
 
     #[test]
     fn an_overdue_topic_refresh_is_a_stall() {
-        let (coverage, due) = (ConnectorMetrics::new(Default::default()), Instant::now());
+        let coverage = ConnectorMetrics::new(Default::default());
+        let due = Instant::now();
         coverage.expect_refresh(Some(due));
         assert_eq!(
             [due, due + STALL_THRESHOLD].map(|now| coverage.has_stalled(now)),

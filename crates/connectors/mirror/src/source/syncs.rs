@@ -80,7 +80,8 @@ impl OffsetSyncWriter {
                 unsynced: 0,
             })
             .collect();
-        let (max_lag, now) = (flow.config.integer("offset.lag.max").max(1), Instant::now());
+        let max_lag = flow.config.integer("offset.lag.max").max(1);
+        let now = Instant::now();
         let (failure, failures) = mpsc::channel(1);
         Ok(OffsetSyncWriter {
             producer,
@@ -123,10 +124,8 @@ impl OffsetSyncWriter {
         if Instant::now() < self.resumes {
             return;
         }
-        let (key, headers) = (
-            Some(&partition.key[..]),
-            &[header, self.target.clone(), self.start.clone()],
-        );
+        let key = Some(&partition.key[..]);
+        let headers = &[header, self.target.clone(), self.start.clone()];
         let record = ProducerRecord {
             topic: &self.topic,
             partition: Some(0),

@@ -79,7 +79,8 @@ impl<'a> Clusters<'a> {
     /// Returns the topics to mirror. Fails with a `Config` error if the flow would re-read its
     /// output.
     pub(super) async fn selected_topics(&self) -> Result<Vec<String>> {
-        let (flow, all) = (self.flow, self.list(Side::Source).await?);
+        let flow = self.flow;
+        let all = self.list(Side::Source).await?;
         let mut names: Vec<_> = all
             .iter()
             .filter(|it| !it.is_internal && flow.copies(&it.name))
@@ -181,14 +182,12 @@ impl<'a> Clusters<'a> {
         names: &[String],
         context: &Context,
     ) -> Result<PartitionCounts> {
-        let (admin, mut counts) = (
-            if side == Side::Source {
-                &self.source
-            } else {
-                &self.target
-            },
-            PartitionCounts::new(),
-        );
+        let admin = if side == Side::Source {
+            &self.source
+        } else {
+            &self.target
+        };
+        let mut counts = PartitionCounts::new();
         if names.is_empty() {
             return Ok(counts);
         }
@@ -217,8 +216,10 @@ impl<'a> Clusters<'a> {
         memory: &mut ConfigHistories,
         context: &Context,
     ) -> BTreeSet<String> {
-        let (flow, key) = (self.flow, "replication.factor");
-        let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
+        let flow = self.flow;
+        let key = "replication.factor";
+        let mut topics = Vec::new();
+        let mut origins = BTreeMap::new();
         for (resource, entries) in describe_topic_configs(&self.source, names.to_vec()).await {
             // Skip topics with unreadable configs: the target's defaults could delete records.
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else {
@@ -293,10 +294,8 @@ impl<'a> Clusters<'a> {
     ) {
         let flow = self.flow;
         let remote_names: Vec<_> = topics.keys().map(|name| flow.remote_topic(name)).collect();
-        let (mut of_target, mut changes) = (
-            describe_topic_configs(&self.target, remote_names).await,
-            BTreeMap::new(),
-        );
+        let mut of_target = describe_topic_configs(&self.target, remote_names).await;
+        let mut changes = BTreeMap::new();
         for (resource, entries) in
             describe_topic_configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await
         {

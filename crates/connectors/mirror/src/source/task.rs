@@ -128,13 +128,12 @@ impl Task {
                 needs_start_offset: false,
             }
         };
-        let (partitions, indexes) = (
-            ids.iter().map(partition).collect(),
-            ids.iter().cloned().zip(0..).collect(),
-        );
+        let partitions = ids.iter().map(partition).collect();
+        let indexes = ids.iter().cloned().zip(0..).collect();
         consumer.assign(ids);
         let schema = Schema::shared(Type::Bytes, true);
-        let (in_flight, positions_due) = (VecDeque::new(), Instant::now());
+        let in_flight = VecDeque::new();
+        let positions_due = Instant::now();
         let mut task = Task {
             flow,
             context,
@@ -184,7 +183,8 @@ impl Task {
                     self.restart_recreated_topic(index)?
                 }
                 (Some(last), _) => {
-                    (partition.next, partition.skips_old) = (last.saturating_add(1), is_start);
+                    partition.next = last.saturating_add(1);
+                    partition.skips_old = is_start;
                     self.consumer.seek(&partition.id, partition.next)?;
                     partition.topic_id = partition.topic_id.take().or(stored_id.map(str::to_owned));
                 }
@@ -201,7 +201,8 @@ impl Task {
                 let deadline = Instant::now() + LOOKUP_TIMEOUT;
                 for id in &new {
                     let partition = &mut self.partitions[self.indexes[id]];
-                    (partition.skips_old, partition.needs_start_offset) = (true, true);
+                    partition.skips_old = true;
+                    partition.needs_start_offset = true;
                     // The first poll stores the positions that are known, and later polls the rest.
                     let _ = timeout_at(deadline, self.consumer.position(id)).await;
                 }
@@ -213,7 +214,8 @@ impl Task {
     }
 
     fn source_partition(&self, index: usize) -> JsonMap {
-        let (id, cluster) = (&self.partitions[index].id, self.flow.alias(Side::Source));
+        let id = &self.partitions[index].id;
+        let cluster = self.flow.alias(Side::Source);
         json_map(&[
             ("cluster", cluster.into()),
             ("partition", id.partition.into()),
@@ -247,7 +249,8 @@ impl Task {
             id.topic,
             self.flow.label(Side::Source)
         ));
-        (*next, *skips_old) = (0, false);
+        *next = 0;
+        *skips_old = false;
         self.consumer.seek_to_beginning(std::slice::from_ref(id))
     }
 
@@ -278,7 +281,8 @@ impl Task {
             .remove(id)
             .transpose()?
             .map_or(0, |it| it.offset);
-        let (cluster, next) = (self.flow.label(Side::Source), partition.next);
+        let cluster = self.flow.label(Side::Source);
+        let next = partition.next;
         partition.next = diverges_at.unwrap_or(start).max(start);
         if next < start {
             self.progress.lanes()[index].lost += start - next;
@@ -333,7 +337,8 @@ impl Task {
     }
 
     fn convert(&mut self, records: Vec<ConsumerRecord>) -> SourceBatch {
-        let (mut batch, mut spans) = (SourceBatch::default(), Vec::<InFlightRange>::new());
+        let mut batch = SourceBatch::default();
+        let mut spans = Vec::<InFlightRange>::new();
         batch.records.reserve(records.len());
         let data = |bytes: Option<Bytes>| Data {
             schema: Some(self.schema.clone()),
@@ -370,16 +375,15 @@ impl Task {
                     });
                 }
             }
-            (partition.next, partition.needs_start_offset) = (record.offset + 1, false);
+            partition.next = record.offset + 1;
+            partition.needs_start_offset = false;
             let mut copy = Record::new(
                 partition.remote_topic.clone(),
                 data(record.key),
                 data(record.value),
             );
-            (copy.partition, copy.timestamp) = (
-                Some(record.partition),
-                Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
-            );
+            copy.partition = Some(record.partition);
+            copy.timestamp = Some(record.timestamp).filter(|timestamp| *timestamp >= 0);
             for header in record.headers {
                 copy.headers.push(Header {
                     key: String::from_utf8_lossy(&header.key).into_owned(),
@@ -453,7 +457,8 @@ impl Task {
                 && let Ok(Ok(start)) =
                     timeout(Duration::ZERO, self.consumer.position(&partition.id)).await
             {
-                (partition.next, partition.needs_start_offset) = (start, false);
+                partition.next = start;
+                partition.needs_start_offset = false;
                 let mut offset = self.source_offset(index, start);
                 offset.insert(FROM_LATEST.to_owned(), true.into());
                 offsets.insert(self.source_partition(index), offset);
@@ -464,7 +469,8 @@ impl Task {
                 && self.consumer.current_lag(id).is_some()
                 && let Ok(position) = timeout(Duration::ZERO, self.consumer.position(id)).await
             {
-                let (position, partition) = (position?, &mut self.partitions[index]);
+                let position = position?;
+                let partition = &mut self.partitions[index];
                 self.progress.lanes()[index].advance(position, Instant::now());
                 if 0 < partition.next
                     && partition.next < position

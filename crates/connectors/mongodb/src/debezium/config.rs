@@ -366,7 +366,8 @@ pub(super) fn scope(config: &Config) -> Result<Scope, &'static str> {
 }
 
 pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Document>, String> {
-    let (listed, given) = (config.list(OVERRIDES), config.with_prefix(OVERRIDE));
+    let listed = config.list(OVERRIDES);
+    let given = config.with_prefix(OVERRIDE);
     if let Some(name) = given.keys().find(|name| !listed.contains(name)) {
         return Err(format!(
             "List {name} in {OVERRIDES}, or its filter has no effect."
@@ -404,10 +405,8 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
             .then(|| "topic.prefix must not be empty.".to_owned()),
     );
     for what in ["database", "collection"] {
-        let (include, exclude) = (
-            format!("{what}.include.list"),
-            format!("{what}.exclude.list"),
-        );
+        let include = format!("{what}.include.list");
+        let exclude = format!("{what}.exclude.list");
         let has_both = config
             .optional(&include)
             .and(config.optional(&exclude))
@@ -456,7 +455,8 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
 
 /// Connects and authenticates. The connection string takes precedence over other keys.
 pub(super) async fn connect(config: &Config) -> Result<Connection> {
-    let (mut options, mut login) = (connection::options(config, URI).await?, URI);
+    let mut options = connection::options(config, URI).await?;
+    let mut login = URI;
     if let Some(user) = config.optional("mongodb.user") {
         let credential = options.credential.get_or_insert_default();
         if credential.username.is_none() {

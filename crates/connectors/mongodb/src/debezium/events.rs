@@ -188,10 +188,9 @@ impl EnvelopeBuilder {
             &namespace.database,
             &namespace.collection,
         ];
-        let (name, topic): (_, Arc<str>) = (
-            namespace.to_string(),
-            legal_topic(&parts.join(self.config.string("topic.delimiter"))).into(),
-        );
+        let name = namespace.to_string();
+        let topic: Arc<str> =
+            legal_topic(&parts.join(self.config.string("topic.delimiter"))).into();
         let first = self
             .topics
             .entry(topic.clone())
@@ -211,10 +210,8 @@ impl EnvelopeBuilder {
                 .with_name(self.adjustment.schema(&format!("{topic}.{suffix}")))
                 .into()
         };
-        let (key, envelope) = (
-            schema("Key", vec![field("id", Type::String, false)]),
-            schema("Envelope", self.schemas.envelope.clone()),
-        );
+        let key = schema("Key", vec![field("id", Type::String, false)]);
+        let envelope = schema("Envelope", self.schemas.envelope.clone());
         Ok(Collection {
             name,
             topic,
@@ -307,10 +304,8 @@ impl EnvelopeBuilder {
         let removal = |path: &Bson| collection.fields.path(path.as_str()?).map(Value::from);
         let truncation = |entry: &Bson| {
             let entry = entry.as_document()?;
-            let (path, size) = (
-                collection.fields.path(entry.get_str("field").ok()?)?,
-                entry.get_i32("newSize").ok()?,
-            );
+            let path = collection.fields.path(entry.get_str("field").ok()?)?;
+            let size = entry.get_i32("newSize").ok()?;
             Some(structure(
                 &self.schemas.truncation,
                 vec![path.into(), size.into()],
@@ -531,7 +526,8 @@ impl Format for EnvelopeBuilder {
         let Some(collection) = self.collection(&namespace)? else {
             return Ok(());
         };
-        let (id, no_event) = (document_id(Some(&read.document))?, Document::new());
+        let id = document_id(Some(&read.document))?;
+        let no_event = Document::new();
         let document = collection
             .fields
             .document(read.document)

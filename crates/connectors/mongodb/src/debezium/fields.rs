@@ -122,21 +122,20 @@ impl Rule {
         if !self.lacks_database {
             return Ok(());
         }
-        let (key, entry) = (
-            if self.new_name.is_some() {
-                RENAMES
-            } else {
-                EXCLUDES
-            },
-            &self.entry,
-        );
+        let key = if self.new_name.is_some() {
+            RENAMES
+        } else {
+            EXCLUDES
+        };
+        let entry = &self.entry;
         Err(ConnectError::config(format!(
             "{key} has {entry}, which lacks the database's name: write it as DATABASE.{entry}"
         )))
     }
 
     fn match_path(&self, dotted: &str) -> PathMatch<'_> {
-        let (mut nodes, mut rest): (Vec<&str>, _) = (dotted.split('.').collect(), &self.path[..]);
+        let mut nodes: Vec<&str> = dotted.split('.').collect();
+        let mut rest = &self.path[..];
         for (place, node) in dotted.split('.').enumerate() {
             match rest {
                 [last] if last == node => {
@@ -179,7 +178,8 @@ impl Rule {
     }
 
     fn apply_to_update(&self, updated: Document) -> Result<Document> {
-        let (mut kept, mut renamed) = (Document::new(), Vec::new());
+        let mut kept = Document::new();
+        let mut renamed = Vec::new();
         for (dotted, mut value) in updated {
             match self.match_path(&dotted) {
                 PathMatch::Apart => {}
@@ -212,7 +212,8 @@ pub(super) struct FieldRules(Vec<Rule>);
 
 impl FieldRules {
     pub(super) fn from_rules(rules: &[Rule], namespace: &Namespace) -> Result<FieldRules> {
-        let (name, mut own) = (namespace.to_string(), Vec::<Rule>::new());
+        let name = namespace.to_string();
+        let mut own = Vec::<Rule>::new();
         for rule in rules {
             own.extend(
                 rule.namespaces

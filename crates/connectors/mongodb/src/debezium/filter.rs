@@ -300,13 +300,11 @@ mod tests {
             );
         }
         let misses = |key, list| {
-            let (collections, views) = (
-                [
-                    Namespace::new("shop", "users"),
-                    Namespace::new("shop", "fs.files"),
-                ],
-                [Namespace::new("shop", "open")],
-            );
+            let collections = [
+                Namespace::new("shop", "users"),
+                Namespace::new("shop", "fs.files"),
+            ];
+            let views = [Namespace::new("shop", "open")];
             let UnmatchedEntries { found, warnings } =
                 UnmatchedEntries::find(&config(&[(key, list)]), &collections, &views).unwrap();
             (

@@ -180,10 +180,8 @@ fn change_stream_request(config: &Config) -> Result<Request> {
 }
 
 fn pipeline(config: &Config) -> Result<Vec<Document>> {
-    let (internal, own) = (
-        vec![Filter::new(config)?.stage()],
-        parse_pipeline(config.string(PIPELINE))?,
-    );
+    let internal = vec![Filter::new(config)?.stage()];
+    let own = parse_pipeline(config.string(PIPELINE))?;
     let mut pipeline = match config.string("cursor.pipeline.order") {
         "user_first" => [own, internal].concat(),
         "user_only" => own,

@@ -282,10 +282,8 @@ impl Transformation for ExtractNewDocumentState {
             (Value::Null, Some(_)) => Value::Null,
             _ => return Ok(Some(record)),
         };
-        let (id, table) = (
-            parse(id_text(&record.key.value).unwrap_or_default())?,
-            collection_of(&event, &record.topic),
-        );
+        let id = parse(id_text(&record.key.value).unwrap_or_default())?;
+        let table = collection_of(&event, &record.topic);
         let Value::Struct(envelope) = &event else {
             let delete = |it: &FieldReference| Header {
                 key: it.name.clone(),
@@ -297,7 +295,8 @@ impl Transformation for ExtractNewDocumentState {
                     .filter(|it| it.field == "op")
                     .map(delete),
             );
-            (record.key, record.value) = (self.key(id, &table)?, Data::default());
+            record.key = self.key(id, &table)?;
+            record.value = Data::default();
             return Ok(self.keeps_tombstones.then_some(record));
         };
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");

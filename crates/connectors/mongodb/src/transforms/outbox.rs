@@ -160,13 +160,11 @@ impl MongoEventRouter {
             *payload = Formatter::DEBEZIUM_PAYLOAD.text(own).into();
         }
         // As in Debezium, the struct keeps the schema name of the original `after` string.
-        let (structs, name) = (
-            StructConverter {
-                numbers_items: false,
-                adjustment: NameAdjustment::None,
-            },
-            "io.debezium.data.Json",
-        );
+        let structs = StructConverter {
+            numbers_items: false,
+            adjustment: NameAdjustment::None,
+        };
+        let name = "io.debezium.data.Json";
         let (fields, values) = structs.convert(document, name, table, &mut self.discrepancies)?;
         let schema = self
             .schemas
@@ -176,13 +174,15 @@ impl MongoEventRouter {
 
     /// Returns the insert event with its JSON string replaced by a struct.
     fn with_row(&mut self, event: Struct, table: &str) -> Result<Data> {
-        let (mut schema, mut values) = (Schema::clone(event.schema()), event.into_values());
+        let mut schema = Schema::clone(event.schema());
+        let mut values = event.into_values();
         let mut fields = schema.fields().to_vec();
         if let Some(place) = schema.index_of("after")
             && let Some(document) = document(values.get(place))?
         {
             let (row, value) = self.row(document, table)?;
-            (fields[place], values[place]) = (Field::new("after", row), value);
+            fields[place] = Field::new("after", row);
+            values[place] = value;
         }
         schema.ty = Type::Struct(fields);
         let schema: SchemaRef = schema.into();

@@ -36,11 +36,9 @@ impl StructConverter {
         table: &str,
         losses: &mut Vec<Discrepancy>,
     ) -> Result<(Vec<Field>, Vec<Value>)> {
-        let (mut fields, mut values, mut budget) = (
-            IndexMap::<_, _, std::hash::RandomState>::default(),
-            Vec::new(),
-            SizeBudget(MAX_BYTES),
-        );
+        let mut fields = IndexMap::<_, _, std::hash::RandomState>::default();
+        let mut values = Vec::new();
+        let mut budget = SizeBudget(MAX_BYTES);
         for (own, value) in document {
             let in_field =
                 |error: ConnectError| error.context(format!("the field {own} of {table}"));
@@ -51,11 +49,9 @@ impl StructConverter {
                     losses.push(loss);
                 }
             };
-            let (adjusted, value, mut shape) = (
-                self.adjustment.field(&own),
-                self.plain(value, &mut lose).map_err(in_field)?,
-                InferredType::Null,
-            );
+            let adjusted = self.adjustment.field(&own);
+            let value = self.plain(value, &mut lose).map_err(in_field)?;
+            let mut shape = InferredType::Null;
             shape.widen(&value).map_err(in_field)?;
             let schema = shape
                 .schema(&format!("{name}.{adjusted}"), &mut budget)

@@ -163,10 +163,8 @@ fn lossy_conversions_are_recorded_in_the_ledger() {
 
 #[test]
 fn mixed_object_ids_and_hex_strings_are_recorded_in_the_ledger() {
-    let (object_id, digits) = (
-        r#"{"$oid": "5f15aab12435743f9bd126a4"}"#,
-        r#""5f15aab12435743f9bd126a4""#,
-    );
+    let object_id = r#"{"$oid": "5f15aab12435743f9bd126a4"}"#;
+    let digits = r#""5f15aab12435743f9bd126a4""#;
     let kinds = |ids: &[&str]| {
         let mut extract = transform(EXTRACT, &[]);
         for id in ids {

@@ -71,10 +71,8 @@ impl Cascades {
                 captured.insert(id.clone());
             }
         }
-        let (mut waiting, mut cascades) = (
-            Vec::from_iter(captured.iter().cloned()),
-            Cascades::default(),
-        );
+        let mut waiting = Vec::from_iter(captured.iter().cloned());
+        let mut cascades = Cascades::default();
         while let Some(child) = waiting.pop() {
             let Ok(table) = catalog.table(&child) else {
                 continue;
@@ -182,7 +180,9 @@ impl Cascades {
         has_rows: impl Fn(&TableId) -> bool,
         events: &Events,
     ) -> Result<Vec<Discrepancy>> {
-        let (mut cascades, mut done, mut found) = (vec![first.clone()], 0, Vec::new());
+        let mut cascades = vec![first.clone()];
+        let mut done = 0;
+        let mut found = Vec::new();
         while let Some(cascade) = cascades.get(done).cloned() {
             done += 1;
             let CascadingKey {
@@ -249,10 +249,8 @@ impl Cascades {
 
 fn changed_columns(map: &TableMap, event_type: u8, event: &[u8]) -> Decoded<Vec<bool>> {
     let bytes = row_bytes(event_type, event, map)?;
-    let (mut images, mut changed) = (
-        Images::new(event_type, &bytes, map),
-        vec![false; map.columns.len()],
-    );
+    let mut images = Images::new(event_type, &bytes, map);
+    let mut changed = vec![false; map.columns.len()];
     while !images.is_at_end() {
         let (old, new) = (images.read()?, images.read()?);
         changed

@@ -503,10 +503,8 @@ fn change_columns(
     }
     for (name, default) in &changes.defaults {
         if let Some(place) = table.column_index(name) {
-            (
-                table.columns[place].default,
-                table.columns[place].default_zone,
-            ) = (default.clone(), changes.zone);
+            table.columns[place].default = default.clone();
+            table.columns[place].default_zone = changes.zone;
         }
     }
     Ok(new_names)

@@ -108,7 +108,9 @@ impl Charset {
 }
 
 fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes: &[u8]) -> String {
-    let (mut text, mut done, mut at) = (String::new(), 0, 0);
+    let mut text = String::new();
+    let mut done = 0;
+    let mut at = 0;
     while let Some(&first) = bytes.get(at) {
         let width = match first {
             0x8f if encoding == encoding_rs::EUC_JP => 3,

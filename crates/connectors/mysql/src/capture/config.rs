@@ -344,10 +344,8 @@ impl Settings {
         context: Context,
         connector: &'static str,
     ) -> Result<Settings> {
-        let (host, port) = (
-            config.string("database.hostname"),
-            config.integer("database.port") as u16,
-        );
+        let host = config.string("database.hostname");
+        let port = config.integer("database.port") as u16;
         let mut options = Options::new(
             host,
             port,

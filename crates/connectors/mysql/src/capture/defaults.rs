@@ -57,7 +57,8 @@ fn from_number(column: &ColumnDefinition, number: &str) -> Option<Cell<'static>>
 }
 
 fn from_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
-    let (trimmed, digits) = (text.trim(), column.length.unwrap_or(0));
+    let trimmed = text.trim();
+    let digits = column.length.unwrap_or(0);
     Some(match column.kind {
         Kind::TinyInt
         | Kind::SmallInt
@@ -134,7 +135,8 @@ fn from_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
 
 /// Falls back to ignoring case, since the server has already accepted the default.
 fn label_index(column: &ColumnDefinition, text: &str) -> Option<usize> {
-    let (text, labels) = (text.trim_end_matches(' '), &column.labels);
+    let text = text.trim_end_matches(' ');
+    let labels = &column.labels;
     let lower = text.to_lowercase();
     labels.iter().position(|label| label == text).or_else(|| {
         labels

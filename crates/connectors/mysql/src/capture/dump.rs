@@ -62,10 +62,8 @@ impl Dump {
         start: &StartPosition,
         purpose: ReadMode,
     ) -> Result<Dump> {
-        let (mut server, limit) = (
-            Server::connect(settings).await?,
-            settings.config.millis("connect.keep.alive.interval.ms"),
-        );
+        let mut server = Server::connect(settings).await?;
+        let limit = settings.config.millis("connect.keep.alive.interval.ms");
         server.timeout = limit;
         let gtids = start
             .offset
@@ -73,10 +71,8 @@ impl Dump {
             .as_ref()
             .filter(|_| start.by_gtids)
             .map(ToString::to_string);
-        let (nanos, state) = (
-            (limit / 4).as_nanos(),
-            gtids.as_ref().filter(|_| facts.is_mariadb),
-        );
+        let nanos = (limit / 4).as_nanos();
+        let state = gtids.as_ref().filter(|_| facts.is_mariadb);
         let state = state.map_or(String::new(), |gtids| {
             format!(", @slave_connect_state = '{gtids}'")
         });
@@ -270,8 +266,9 @@ impl DdlChanges {
         server: &mut Server,
         start: &StartPosition,
     ) -> Result<DdlChanges> {
-        let (end, mut file, mut changed) =
-            (server.end(facts).await?.place(), 0, DdlChanges::default());
+        let end = server.end(facts).await?.place();
+        let mut file = 0;
+        let mut changed = DdlChanges::default();
         let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
         loop {
             // A server shutdown also ends the scan, so check that the server is still up.

@@ -48,10 +48,8 @@ impl GtidSet {
                 let [domain, server, sequence] = item.split('-').collect::<Vec<_>>()[..] else {
                     return None;
                 };
-                let (last, new) = (
-                    set.domains.entry(domain.parse().ok()?).or_default(),
-                    (server.parse().ok()?, sequence.parse().ok()?),
-                );
+                let last = set.domains.entry(domain.parse().ok()?).or_default();
+                let new = (server.parse().ok()?, sequence.parse().ok()?);
                 // Debezium lists the last transaction of each server.
                 *last = if new.1 >= last.1 { new } else { *last };
                 continue;

@@ -75,18 +75,14 @@ impl Entry {
         {
             return Ok(None);
         }
-        let (position, session) = (
-            entry["position"].as_object().ok_or("it has no position")?,
-            &entry["session"],
-        );
+        let position = entry["position"].as_object().ok_or("it has no position")?;
+        let session = &entry["session"];
         let mut sql = Sql::new(
             entry["databaseName"].as_str().unwrap_or_default(),
             entry["ddl"].as_str().unwrap_or_default(),
         );
-        (sql.sql_mode, sql.charset) = (
-            session["sql_mode"].as_u64().unwrap_or(0),
-            session["character_set_server"].as_str().map(str::to_owned),
-        );
+        sql.sql_mode = session["sql_mode"].as_u64().unwrap_or(0);
+        sql.charset = session["character_set_server"].as_str().map(str::to_owned);
         sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         sql.time_zone = session["time_zone"].as_str().map(str::to_owned);
         sql.outcome = entry["is_certain"]

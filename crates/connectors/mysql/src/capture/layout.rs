@@ -257,11 +257,9 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
         StorageType::Vector(_) => (Kind::Vector, "VECTOR", None),
     };
     let mut column = ColumnDefinition::new(mapped.name.clone(), kind, type_name);
-    (column.length, column.is_optional, column.is_unsigned) = (
-        length,
-        mapped.is_optional,
-        mapped.is_unsigned && kind != Kind::Year,
-    );
+    column.length = length;
+    column.is_optional = mapped.is_optional;
+    column.is_unsigned = mapped.is_unsigned && kind != Kind::Year;
     column
         .type_name
         .push_str(if column.is_unsigned { " UNSIGNED" } else { "" });

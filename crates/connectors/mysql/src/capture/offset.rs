@@ -161,7 +161,8 @@ mod tests {
             gtids: GtidSet::parse(gtids),
             ..Offset::default()
         };
-        let (early, late) = (at(1, 10, "1", "0-1-300"), at(2, 20, "1", "0-2-51"));
+        let early = at(1, 10, "1", "0-1-300");
+        let late = at(2, 20, "1", "0-2-51");
         assert!(early.is_before(&late, false) && !late.is_before(&early, true));
         assert!(!early.is_before(&at(2, 20, "2", "0-2-51"), true));
         assert!(!at(1, 30, "1", "0-1-300").is_before(&late, true));

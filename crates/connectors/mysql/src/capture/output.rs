@@ -87,7 +87,9 @@ impl Output {
         snapshots: Snapshots,
         sender: Sender<Result<SourceBatch>>,
     ) -> Result<Output> {
-        let (config, connector, events) = (&settings.config, settings.connector, events(settings)?);
+        let config = &settings.config;
+        let connector = settings.connector;
+        let events = events(settings)?;
         let schema_changes = || {
             SchemaChanges::new(
                 config.string("topic.prefix"),
@@ -145,10 +147,8 @@ impl Output {
         let Some(schema_changes) = &self.schema_changes else {
             return Ok(());
         };
-        let (changes, database) = (
-            table_changes(statement),
-            statement.database().unwrap_or(&sql.database),
-        );
+        let changes = table_changes(statement);
+        let database = statement.database().unwrap_or(&sql.database);
         let first = self.records.len();
         if changes.is_empty() && (database.is_empty() || self.settings.tracks_database(database)?) {
             self.records.push(schema_changes.record(
@@ -165,10 +165,8 @@ impl Output {
                     .old_name
                     .map_or(Ok(false), |old| self.settings.follows(old))?
             {
-                let (database, source) = (
-                    &change.table.namespace,
-                    self.source(&change.table.namespace, Some(&change.table.name), at),
-                );
+                let database = &change.table.namespace;
+                let source = self.source(&change.table.namespace, Some(&change.table.name), at);
                 self.records.push(schema_changes.record(
                     database,
                     &sql.text,
@@ -204,13 +202,15 @@ impl Output {
 
     pub(super) async fn send(&mut self, offset: Option<&Offset>) -> Result<()> {
         let mut batch = SourceBatch::default();
-        (batch.records, self.bytes) = (std::mem::take(&mut self.records), 0);
+        batch.records = std::mem::take(&mut self.records);
+        self.bytes = 0;
         if let Some(offset) = offset {
             batch.offsets.insert(
                 partition(self.settings.config.string("topic.prefix")),
                 offset.to_map(),
             );
-            (self.offset, self.sent_at) = (Some(offset.clone()), Instant::now());
+            self.offset = Some(offset.clone());
+            self.sent_at = Instant::now();
         }
         self.snapshots.attach(&mut batch);
         self.sender

@@ -76,7 +76,8 @@ pub(super) async fn locate(
         settings
             .context
             .warn(&format!("{problem}, which is repeated"));
-        (offset.event, offset.row) = (0, 0);
+        offset.event = 0;
+        offset.row = 0;
     }
     let start = StartPosition { offset, by_gtids };
     Ok(match probe(settings, facts, &start).await? {

@@ -155,10 +155,8 @@ impl SchemaChanges {
                 vec![(*kind).into(), id.into(), definition.into()],
             )
         });
-        let (now, changes) = (
-            now_nanos() / 1_000_000,
-            Value::Array(changes.into_iter().collect()),
-        );
+        let now = now_nanos() / 1_000_000;
+        let changes = Value::Array(changes.into_iter().collect());
         let value = structure(
             &self.value,
             vec![
@@ -223,9 +221,8 @@ impl SchemaChanges {
             .iter()
             .map(|label| format!("'{}'", label.replace('\'', "''")).into())
             .collect();
-        let (type_name, number) = (column.type_name.as_str(), |number: Option<u32>| {
-            Value::from(number.map(|it| it as i32))
-        });
+        let type_name = column.type_name.as_str();
+        let number = |number: Option<u32>| Value::from(number.map(|it| it as i32));
         let mut values = vec![
             column.name.as_str().into(),
             jdbc_type(column).into(),

@@ -54,9 +54,12 @@ impl Schemas {
         facts: &Arc<ServerInfo>,
         offset: Option<&Offset>,
     ) -> Result<Schemas> {
-        let (store, mut catalog) = (Store::open(settings).await?, Catalog::default());
-        let (mut choice, mut problem) = (offset.map(Replay::new), None);
-        let (mut has_snapshot, mut lists) = (false, None);
+        let store = Store::open(settings).await?;
+        let mut catalog = Catalog::default();
+        let mut choice = offset.map(Replay::new);
+        let mut problem = None;
+        let mut has_snapshot = false;
+        let mut lists = None;
         let mut take = |bytes: &[u8]| match (
             Entry::parse(bytes, settings.config.string("topic.prefix")),
             &mut choice,
@@ -78,7 +81,9 @@ impl Schemas {
                 ReplayAction::Skip => {}
                 ReplayAction::Apply => replay(&mut catalog, &entry.sql, facts),
                 ReplayAction::Restart => {
-                    (catalog, has_snapshot, lists) = (Catalog::default(), true, None);
+                    catalog = Catalog::default();
+                    has_snapshot = true;
+                    lists = None;
                     replay(&mut catalog, &entry.sql, facts);
                 }
             },

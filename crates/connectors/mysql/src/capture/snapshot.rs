@@ -108,15 +108,14 @@ impl Snapshot {
         let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
         let mut start = StartPosition { offset, by_gtids };
 
-        let (charset, collation) = (
-            facts.variable("character_set_server"),
-            facts.variable("collation_server"),
-        );
+        let charset = facts.variable("character_set_server");
+        let collation = facts.variable("collation_server");
         let mut statements = vec![Sql::new(
             "",
             format!("SET character_set_server={charset}, collation_server={collation}"),
         )];
-        let (mut tables, mut captured) = (Vec::new(), Vec::<(TableId, Sql)>::new());
+        let mut tables = Vec::new();
+        let mut captured = Vec::<(TableId, Sql)>::new();
         for table in server.tables(facts).await? {
             if settings.follows(&table)? {
                 statements.push(Sql::new(
@@ -175,8 +174,8 @@ impl Snapshot {
                 let created = probe(settings, facts, &start)
                     .await?
                     .map_err(ConnectError::retriable)?;
-                (start.offset.origin, start.offset.file_created) =
-                    (Some(facts.origin.clone()), Some(created));
+                start.offset.origin = Some(facts.origin.clone());
+                start.offset.file_created = Some(created);
             }
         }
         captured.shared_sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
@@ -198,7 +197,8 @@ impl Snapshot {
     }
 
     fn provenance(start: &StartPosition, snapshot: Mark) -> Provenance<'_> {
-        let (file, pos) = (&start.offset.file, start.offset.pos);
+        let file = &start.offset.file;
+        let pos = start.offset.pos;
         Provenance {
             micros: now_nanos() / 1000,
             snapshot,
@@ -234,7 +234,8 @@ impl Snapshot {
 
     /// Reads all rows. Full batches are sent with `offset`, and the remainder stays in `output`.
     pub(super) async fn read(mut self, output: &mut Output, offset: Option<&Offset>) -> Result<()> {
-        let (mut waiting, has_rows) = (None, self.settings.snapshot_mode() != "no_data");
+        let mut waiting = None;
+        let has_rows = self.settings.snapshot_mode() != "no_data";
         output.events.place = ChangePosition::Snapshot;
         self.server.query("SAVEPOINT tables_closed").await?;
         for (table, sql) in std::mem::take(&mut self.captured) {
@@ -313,7 +314,8 @@ impl Snapshot {
         output: &mut Output,
         offset: Option<&Offset>,
     ) -> Result<()> {
-        let (table, limit) = (&layout.table, self.server.timeout);
+        let table = &layout.table;
+        let limit = self.server.timeout;
         let needed = table
             .columns
             .iter()
@@ -364,7 +366,8 @@ impl Snapshot {
             };
             let mut cells = Vec::with_capacity(places.len());
             for (column, (place, converter)) in places.iter().zip(&layout.converters).enumerate() {
-                let (value, kind) = (take(place), converter.column.kind);
+                let value = take(place);
+                let kind = converter.column.kind;
                 cells.push(if table.key_columns.contains(&column) {
                     to_binlog_cell(value, kind)
                 } else {

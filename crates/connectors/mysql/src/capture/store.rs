@@ -30,14 +30,12 @@ pub(super) enum Store {
 
 /// Returns the history's producer or consumer config. `timeout` is the timeout's key.
 fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result<ClientConfig> {
-    let (config, client) = (
-        &settings.config,
-        if kind == ClientKind::Consumer {
-            "consumer"
-        } else {
-            "producer"
-        },
-    );
+    let config = &settings.config;
+    let client = if kind == ClientKind::Consumer {
+        "consumer"
+    } else {
+        "producer"
+    };
     let mut properties = match config.optional("schema.history.internal.kafka.bootstrap.servers") {
         Some(servers) => [("bootstrap.servers".to_owned(), servers.to_owned())].into(),
         None => settings.context.admin.clone(),

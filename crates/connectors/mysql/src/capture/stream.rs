@@ -196,14 +196,15 @@ impl Stream<'_> {
     }
 
     fn provenance<'a>(&'a self, step: &Step, row: u64, query: Option<&'a str>) -> Provenance<'a> {
-        let (gtid, thread) = (
-            self.transaction
-                .gtid
-                .as_ref()
-                .map(|(_, text)| text.as_str()),
-            self.transaction.thread,
-        );
-        let (micros, server_id, pos) = (self.micros(step), step.server_id, step.pos);
+        let gtid = self
+            .transaction
+            .gtid
+            .as_ref()
+            .map(|(_, text)| text.as_str());
+        let thread = self.transaction.thread;
+        let micros = self.micros(step);
+        let server_id = step.server_id;
+        let pos = step.pos;
         // Debezium's statement timestamps have only millisecond precision.
         let micros = if matches!(step.action, Action::Rows(_)) {
             micros
@@ -230,7 +231,8 @@ impl Stream<'_> {
 
     fn finish(&mut self, step: &Step) {
         if self.transaction.is_begun && self.is_new(step) {
-            (self.offset.event, self.offset.row) = (step.index + 1, 0);
+            self.offset.event = step.index + 1;
+            self.offset.row = 0;
         }
     }
 
@@ -259,7 +261,9 @@ impl Stream<'_> {
                     return Ok(());
                 }
                 if *name != self.offset.file {
-                    (self.offset.pos, self.offset.event, self.offset.row) = (step.pos, 0, 0);
+                    self.offset.pos = step.pos;
+                    self.offset.event = 0;
+                    self.offset.row = 0;
                 } else if self
                     .offset
                     .file_created
@@ -281,9 +285,11 @@ impl Stream<'_> {
             Action::Close => self.close(&step),
             Action::Begin(thread) => {
                 self.watch_cascades(dump).await?;
-                (self.transaction.is_begun, self.transaction.thread) = (true, *thread);
-                let (micros, is_new, mut repeated) =
-                    (self.micros(&step), self.is_new(&step), Vec::new());
+                self.transaction.is_begun = true;
+                self.transaction.thread = *thread;
+                let micros = self.micros(&step);
+                let is_new = self.is_new(&step);
+                let mut repeated = Vec::new();
                 if self.output.events.has_transactions() {
                     let id = self.transaction.gtid.as_ref().map_or_else(
                         || format!("file={},pos={}", self.file.0, step.pos),
@@ -375,10 +381,13 @@ impl Stream<'_> {
         if let (Some(gtids), Some((gtid, _))) = (&mut self.offset.gtids, &self.transaction.gtid) {
             gtids.add(gtid);
         }
-        (self.offset.ts_sec, self.offset.server_id) = (step.seconds.into(), step.server_id.into());
+        self.offset.ts_sec = step.seconds.into();
+        self.offset.server_id = step.server_id.into();
         // Positions wrap at 4 GiB. The next file rotation then advances the offset.
         if step.pos >= self.offset.pos && step.pos > 0 {
-            (self.offset.pos, self.offset.event, self.offset.row) = (step.pos, 0, 0);
+            self.offset.pos = step.pos;
+            self.offset.event = 0;
+            self.offset.row = 0;
         }
         self.transaction = Transaction::default();
     }
@@ -567,10 +576,8 @@ impl Stream<'_> {
         unseen
             .iter()
             .for_each(|discrepancy| self.output.events.record(discrepancy));
-        let (file, gtid) = (
-            self.file.0.clone(),
-            self.transaction.gtid.as_ref().map(|(_, text)| text.clone()),
-        );
+        let file = self.file.0.clone();
+        let gtid = self.transaction.gtid.as_ref().map(|(_, text)| text.clone());
         let Provenance {
             micros,
             snapshot,
@@ -673,7 +680,9 @@ impl Stream<'_> {
     }
 
     async fn changes(&mut self, layout: &Layout, rows: &Rows, step: &Step) -> Result<Decoded<()>> {
-        let (id, map, operation) = (&rows.table.id, &rows.table.map, operation(rows.event_type));
+        let id = &rows.table.id;
+        let map = &rows.table.map;
+        let operation = operation(rows.event_type);
         let bytes = match row_bytes(rows.event_type, &rows.event, map) {
             Ok(bytes) => bytes,
             Err(reason) => return Ok(Err(reason)),
@@ -682,7 +691,8 @@ impl Stream<'_> {
             .query
             .as_deref()
             .filter(|_| self.settings.config.boolean("include.query"));
-        let (mut images, mut row) = (Images::new(rows.event_type, &bytes, map), 0);
+        let mut images = Images::new(rows.event_type, &bytes, map);
+        let mut row = 0;
         self.output.bytes += bytes.len();
         while !images.is_at_end() {
             let (first, second) = match (
@@ -715,7 +725,8 @@ impl Stream<'_> {
                     .events
                     .change(&layout.table, change, source, &mut self.output.records);
                 self.output.bytes += query.map_or(0, str::len);
-                (self.offset.event, self.offset.row) = (step.index, row + 1);
+                self.offset.event = step.index;
+                self.offset.row = row + 1;
                 if self.output.is_full() {
                     self.output.flush(Some(&self.offset)).await?;
                 }

@@ -37,7 +37,8 @@ impl Task {
         offset: Option<Offset>,
         snapshots: Snapshots,
     ) -> Result<Task> {
-        let (settings, (sender, batches)) = (Arc::new(settings), channel(1));
+        let settings = Arc::new(settings);
+        let (sender, batches) = channel(1);
         let output = Output::new(&settings, offset, snapshots, sender.clone())?;
         let reader = Reader {
             wants_snapshot: settings.snapshot_mode() == "always",
@@ -89,7 +90,8 @@ struct Reader {
 impl Reader {
     async fn run(mut self, sender: Sender<Result<SourceBatch>>) {
         loop {
-            let (began, before) = (Instant::now(), self.output.offset.clone());
+            let began = Instant::now();
+            let before = self.output.offset.clone();
             let Err(error) = self.attempt().await else {
                 return sender.closed().await;
             };
@@ -119,10 +121,8 @@ impl Reader {
 
     /// Runs one connection attempt. Returns `Ok` only if the task has finished its work.
     async fn attempt(&mut self) -> Result<()> {
-        let (settings, stored) = (
-            self.settings.clone(),
-            self.output.offset.clone().filter(|_| !self.wants_snapshot),
-        );
+        let settings = self.settings.clone();
+        let stored = self.output.offset.clone().filter(|_| !self.wants_snapshot);
         let mode = settings.snapshot_mode();
         self.is_streaming = false;
         if mode == "initial_only" && stored.as_ref().is_some_and(|offset| !offset.is_in_snapshot) {
@@ -256,7 +256,8 @@ impl Reader {
         }
         start.offset.is_in_snapshot = false;
         self.output.send(Some(&start.offset)).await?;
-        (self.wants_snapshot, self.is_in_snapshot) = (false, false);
+        self.wants_snapshot = false;
+        self.is_in_snapshot = false;
         Ok((schemas, start))
     }
 }

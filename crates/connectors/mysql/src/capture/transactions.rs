@@ -154,7 +154,8 @@ impl Transactions {
     }
 
     pub(super) fn push(&mut self, event: &Event) -> Result<()> {
-        let (header, end) = (event.header(), u64::from(event.header().log_pos()));
+        let header = event.header();
+        let end = u64::from(event.header().log_pos());
         let is_in_file = end > 0 && !matches!(header.event_type_raw(), 4 | 15 | 27 | 41);
         if is_in_file {
             self.range = (end.saturating_sub(header.event_size().into()), end);
@@ -179,7 +180,8 @@ impl Transactions {
         match read {
             Ok(Content::Rotate(file, pos)) => {
                 self.abandon();
-                (self.file, self.range) = (file, (pos, pos));
+                self.file = file;
+                self.range = (pos, pos);
             }
             Ok(Content::Format) => {
                 self.maps.clear();
@@ -260,7 +262,9 @@ impl Transactions {
         if self.maps.len() > MAX_TABLE_MAPS {
             self.maps.clear();
         }
-        let (begins, is_xa, is_void) = (opening.begins, opening.is_xa, opening.is_void);
+        let begins = opening.begins;
+        let is_xa = opening.is_xa;
+        let is_void = opening.is_void;
         self.index = 0;
         self.emit_or_buffer(Action::Open(opening));
         self.open = Some(OpenTransaction {
@@ -274,7 +278,9 @@ impl Transactions {
 
     fn begin(&mut self, thread: Option<u32>, is_xa: bool) {
         if let Some(open) = self.open.as_mut().filter(|open| !open.is_begun) {
-            (open.is_begun, open.next_index, open.xid) = (true, 1, is_xa.then(String::new));
+            open.is_begun = true;
+            open.next_index = 1;
+            open.xid = is_xa.then(String::new);
             open.is_undecided = self.facts.is_mariadb;
             self.emit_or_buffer(Action::Begin(thread));
         }
@@ -382,7 +388,8 @@ impl Transactions {
                 }),
             ) = (self.facts.is_mariadb, &mut statement)
             {
-                (*outcome, sql.outcome) = (CreateOutcome::Made, CreateOutcome::Made);
+                *outcome = CreateOutcome::Made;
+                sql.outcome = CreateOutcome::Made;
             }
             match statement {
                 _ if open.is_void => {}
@@ -475,7 +482,9 @@ impl Transactions {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
         if open.held_bytes > MAX_BUFFERED_BYTES && open.xid.is_some() {
-            let (file, pos, limit) = (&self.file, self.range.0, MAX_BUFFERED_BYTES >> 20);
+            let file = &self.file;
+            let pos = self.range.0;
+            let limit = MAX_BUFFERED_BYTES >> 20;
             return Err(ConnectError::failed(format!(
                 "the XA transaction at {file}:{pos} has more than {limit} MiB of rows: remove the \
                  connector's offset to take a new snapshot"
@@ -487,7 +496,9 @@ impl Transactions {
             open.buffer_limit()
                 .is_some_and(|buffer_limit| open.held_bytes > buffer_limit)
         }) {
-            (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
+            open.last_released = Some(self.index);
+            open.held_bytes = 0;
+            open.is_undecided = false;
             self.steps.extend(open.held.drain(..));
         }
         Ok(())

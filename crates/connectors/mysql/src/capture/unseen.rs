@@ -325,7 +325,8 @@ impl DiscrepancyCollector<'_> {
                 .map(|place| table.columns[place].name.clone())
                 .collect::<Vec<_>>()
         };
-        let (new_key, mut problems) = (key(new), Vec::new());
+        let new_key = key(new);
+        let mut problems = Vec::new();
         for column in &new.columns {
             let origin = new_names
                 .iter()

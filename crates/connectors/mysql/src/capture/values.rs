@@ -61,14 +61,12 @@ fn fractional_digits(column: &ColumnDefinition) -> u8 {
 }
 
 fn schema(column: &ColumnDefinition, forms: ValueModes) -> Schema {
-    let (
-        Modes {
-            decimal,
-            time,
-            binary,
-        },
-        length,
-    ) = (forms.modes, i64::from(column.length.unwrap_or(0)));
+    let Modes {
+        decimal,
+        time,
+        binary,
+    } = forms.modes;
+    let length = i64::from(column.length.unwrap_or(0));
     let allowed = || {
         column
             .labels
@@ -136,7 +134,8 @@ impl Converter {
     /// Converts a cell, setting `loss` if the result is inexact. A zero date becomes null, or the
     /// default or epoch in a required field.
     pub(super) fn value(&self, cell: Cell<'_>, loss: &mut Option<Loss>) -> ConversionResult {
-        let (column, modes) = (&self.column, self.forms.modes);
+        let column = &self.column;
+        let modes = self.forms.modes;
         Ok(match (cell, column.kind) {
             (Cell::Null, _) => Value::Null,
             (Cell::Micros(0), Kind::Timestamp)
@@ -192,7 +191,8 @@ impl Converter {
     }
 
     fn moment(&self, moment: Moment, loss: &mut Option<Loss>) -> ConversionResult {
-        let (column, time) = (&self.column, self.forms.modes.time);
+        let column = &self.column;
+        let time = self.forms.modes.time;
         let year = if self.forms.adjusts_years {
             full_year(moment.year.into()) as i32
         } else {

@@ -52,10 +52,8 @@ pub(super) async fn report_unlogged_tables(
         .all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
     let row = server.status(facts).await?.pop().unwrap_or_default();
-    let (only, ignored) = (
-        row.get(2).map_or("", String::as_str),
-        row.get(3).map_or("", String::as_str),
-    );
+    let only = row.get(2).map_or("", String::as_str);
+    let ignored = row.get(3).map_or("", String::as_str);
     if !lacks_updates && only.is_empty() && ignored.is_empty() {
         return Ok(());
     }

@@ -156,7 +156,8 @@ fn column(row: &TextRow) -> Column {
 
 /// Reads the labels of a type such as `enum('a','it''s')`.
 fn labels(definition: &str) -> Vec<String> {
-    let (mut labels, mut open) = (Vec::new(), None::<String>);
+    let mut labels = Vec::new();
+    let mut open = None::<String>;
     let mut characters = definition.chars().peekable();
     while let Some(character) = characters.next() {
         match (character, &mut open) {

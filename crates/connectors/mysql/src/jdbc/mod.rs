@@ -92,10 +92,8 @@ impl MysqlSession {
             )
             .into_bytes(),
             Value::Time(is_negative, days, hours, minutes, seconds, micros) => {
-                let (sign, hours) = (
-                    if is_negative { "-" } else { "" },
-                    u64::from(days) * 24 + u64::from(hours),
-                );
+                let sign = if is_negative { "-" } else { "" };
+                let hours = u64::from(days) * 24 + u64::from(hours);
                 format!("{sign}{hours:02}:{minutes:02}:{seconds:02}.{micros:06}").into_bytes()
             }
             Value::Bytes(bytes) => bytes,

@@ -32,7 +32,8 @@ const IGNORED_PARAMETERS: &[&str] = &[
 
 /// Returns the options, and whether the date 0000-00-00 is read as null.
 pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
-    let (server, mut parameters) = (url.server()?, url.parameters.clone());
+    let server = url.server()?;
+    let mut parameters = url.parameters.clone();
     let user = parameters.take("user").ok_or("set connection.user")?;
     let mut options = Options::new(
         &server.host,

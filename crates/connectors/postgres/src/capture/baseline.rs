@@ -132,7 +132,8 @@ impl Baseline {
             let Some(known) = now.tables.get_mut(&row.number(0)) else {
                 continue;
             };
-            (known.key, known.shape) = (row.number(1), row.number(2) + i64::from(column_lists));
+            known.key = row.number(1);
+            known.shape = row.number(2) + i64::from(column_lists);
             let old = before.and_then(|before| before.tables.get(&row.number(0)));
             match old.filter(|old| {
                 old.shape == known.shape && old.columns.iter().all(|column| !column.is_unsent)
@@ -234,7 +235,8 @@ async fn fetch_table_details(
     );
     let mut all = HashMap::<i64, TableDetails>::new();
     for row in session.query(&query).await? {
-        let (details, xid) = (all.entry(row.number(0)).or_default(), row.number(3));
+        let details = all.entry(row.number(0)).or_default();
+        let xid = row.number(3);
         if row.number(1) < 0 {
             details.created_xid = xid;
             continue;
@@ -259,7 +261,9 @@ impl TableState {
             .receiver(leaf)
             .and(coverage.memberships(leaf).next())
             .unwrap_or(0);
-        let (name, columns, former) = (carrier.id.clone(), Vec::new(), Vec::new());
+        let name = carrier.id.clone();
+        let columns = Vec::new();
+        let former = Vec::new();
         Some(TableState {
             carrier: carrier.oid,
             name,
@@ -370,10 +374,8 @@ mod tests {
             is_left_out: !is_unsent,
             integer_bytes: 8,
         };
-        let (name, columns) = (
-            TableId::new("a.\"b", "ü c"),
-            vec![column(true), column(false)],
-        );
+        let name = TableId::new("a.\"b", "ü c");
+        let columns = vec![column(true), column(false)];
         let known = TableState {
             carrier: 2,
             name,

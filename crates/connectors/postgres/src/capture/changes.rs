@@ -93,7 +93,8 @@ impl Changes {
     }
 
     pub(super) fn resume(&mut self, position: Position) {
-        (self.position, self.provenance.last_commit) = (position, Some(position.commit));
+        self.position = position;
+        self.provenance.last_commit = Some(position.commit);
     }
 
     pub(super) fn xid(&self) -> Option<u32> {
@@ -146,8 +147,8 @@ impl Changes {
                 prefix,
                 content,
             } => {
-                (self.provenance.micros, self.provenance.last_commit) =
-                    (now_nanos() / 1000, Some(lsn));
+                self.provenance.micros = now_nanos() / 1000;
+                self.provenance.last_commit = Some(lsn);
                 self.logical(lsn, &prefix, content, out)?;
                 self.committed(lsn);
                 return Ok(());
@@ -211,12 +212,10 @@ impl Changes {
     }
 
     fn begin(&mut self, lsn: Lsn, micros: i64, xid: u32, out: &mut Vec<Record>) {
-        (
-            self.provenance.xid,
-            self.provenance.micros,
-            self.position.micros,
-            self.seen,
-        ) = (Some(xid), micros, micros, (Lsn(0), 0));
+        self.provenance.xid = Some(xid);
+        self.provenance.micros = micros;
+        self.position.micros = micros;
+        self.seen = (Lsn(0), 0);
         self.is_repeating = self
             .position
             .partial
@@ -245,11 +244,9 @@ impl Changes {
 
     fn committed(&mut self, end: Lsn) {
         self.position = Position::from_lsn(self.position.commit.max(end), self.provenance.micros);
-        (
-            self.provenance.xid,
-            self.provenance.origin,
-            self.provenance.last_commit,
-        ) = (None, None, Some(end));
+        self.provenance.xid = None;
+        self.provenance.origin = None;
+        self.provenance.last_commit = Some(end);
     }
 
     /// Debezium includes each record's LSN in the transaction id.
@@ -274,7 +271,8 @@ impl Changes {
         let Some(captured) = self.tables.get_mut(&relation).ok_or_else(malformed)? else {
             return Ok(kind);
         };
-        let (events, forms) = (&mut self.events, &self.forms);
+        let events = &mut self.events;
+        let forms = &self.forms;
         for row in rows.into_iter().flatten() {
             if let Some(relaxed) = captured.with_optional_columns(row, forms, events)? {
                 *captured = relaxed;

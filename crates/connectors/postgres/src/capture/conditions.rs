@@ -37,14 +37,12 @@ fn unpublished_discrepancy(
     carrier: &PgTable,
     events: &Events,
 ) -> Discrepancy {
-    let (name, subject) = (
-        settings.publication(),
-        if leaf.oid == carrier.oid {
-            "it"
-        } else {
-            "a partition"
-        },
-    );
+    let name = settings.publication();
+    let subject = if leaf.oid == carrier.oid {
+        "it"
+    } else {
+        "a partition"
+    };
     let alter = format!("ALTER PUBLICATION {}", quoted(name));
     let (kind, problem, remedy) = match coverage.sender(leaf) {
         _ if !leaf.is_logged => (
@@ -100,7 +98,8 @@ fn check_published(
     receiver: &PgTable,
     events: &Events,
 ) {
-    let (name, id) = (settings.publication(), &receiver.id);
+    let name = settings.publication();
+    let id = &receiver.id;
     let note = |kind, problem: &str, remedy: String| {
         events.note(&Discrepancy::new(
             kind,
@@ -203,7 +202,8 @@ fn check_inheritance(coverage: &PublicationView, settings: &Settings, events: &E
 
 /// Returns warnings about problems that do not affect the events.
 fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
-    let (publication, routed_elsewhere) = (&coverage.publication, coverage.routed_elsewhere());
+    let publication = &coverage.publication;
+    let routed_elsewhere = coverage.routed_elsewhere();
     let published = || {
         coverage
             .tables

@@ -296,10 +296,8 @@ impl Settings {
             .integer("database.port")
             .try_into()
             .map_err(ConnectError::config)?;
-        let (text, path) = (
-            |key| config.string(key),
-            |key| config.optional(key).map(str::to_owned),
-        );
+        let text = |key| config.string(key);
+        let path = |key| config.optional(key).map(str::to_owned);
         let mut options = Options::new(
             text("database.hostname"),
             port,

@@ -217,7 +217,8 @@ impl PublicationView {
 
     /// Maps captured tables published entirely via a captured root or partitions to those tables.
     pub(super) fn routed_elsewhere(&self) -> HashMap<i64, Vec<&PgTable>> {
-        let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
+        let mut receivers = HashMap::<i64, Vec<&PgTable>>::new();
+        let mut needed = Vec::new();
         for leaf in self.leaves() {
             let receiver = self.receiver(leaf);
             for table in self

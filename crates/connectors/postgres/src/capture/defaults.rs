@@ -220,7 +220,9 @@ impl<'a> Parser<'a> {
 
     /// Reads a name such as `timestamp(3) without time zone` or `shop."Mood"[]`.
     fn type_name(&mut self) -> &'a str {
-        let (bytes, mut is_quoted, mut has_modifier) = (self.rest.as_bytes(), false, false);
+        let bytes = self.rest.as_bytes();
+        let mut is_quoted = false;
+        let mut has_modifier = false;
         let is_end = |&at: &usize| {
             match bytes[at] {
                 b'"' => is_quoted = !is_quoted,

@@ -90,7 +90,8 @@ impl Comparison<'_> {
         for (oid, old) in &before.tables {
             self.table_removed(*oid, old);
         }
-        let (version, old_version) = (now.publication, before.publication);
+        let version = now.publication;
+        let old_version = before.publication;
         let is_altered_in_vain = version.0 != old_version.0 && version.1 == old_version.1;
         for (oid, known) in now.tables.iter_mut() {
             let Some(leaf) = coverage.table(*oid) else {
@@ -329,7 +330,8 @@ impl Comparison<'_> {
         details: &TableDetails,
         vacuum: Option<i64>,
     ) -> Result<bool> {
-        let (is_rewritten, mut is_explained) = (old.file != known.file, false);
+        let is_rewritten = old.file != known.file;
+        let mut is_explained = false;
         let sent = self.evidence.columns.get(&known.carrier);
         // A column may have been added and dropped, or renamed, between two comparisons.
         let has_unseen_past = details
@@ -347,7 +349,8 @@ impl Comparison<'_> {
             .enumerate()
             .filter(|(_, detail)| !detail.is_dropped)
         {
-            let (before, column) = (old.columns.get(index), known.columns[index]);
+            let before = old.columns.get(index);
+            let column = known.columns[index];
             let is_altered = before.is_none_or(|before| {
                 before.version != column.version && vacuum != Some(detail.xid)
             });
@@ -473,7 +476,8 @@ impl Comparison<'_> {
             return Ok(());
         }
         // A table's first file node equals its OID.
-        let (is_rewritten, mut is_explained) = (leaf.file != leaf.oid, false);
+        let is_rewritten = leaf.file != leaf.oid;
+        let mut is_explained = false;
         for (index, detail) in details.columns.iter().enumerate() {
             if detail.is_dropped || (detail.xid == details.created_xid && detail.missing.is_none())
             {

@@ -82,7 +82,8 @@ impl ReplicationLink {
             .config
             .millis("status.update.interval.ms")
             .min(limit / 3);
-        let (confirmed, now) = (found.map_or(Lsn(0), |slot| slot.confirmed), Instant::now());
+        let confirmed = found.map_or(Lsn(0), |slot| slot.confirmed);
+        let now = Instant::now();
         Ok(ReplicationLink {
             session,
             pid: facts.number(2),
@@ -199,7 +200,8 @@ impl ReplicationLink {
         outlet: &mut BatchSender,
         settings: &Settings,
     ) -> Result<()> {
-        let (batches, start) = (outlet.batches.clone(), Instant::now());
+        let batches = outlet.batches.clone();
+        let start = Instant::now();
         let mut next_probe = start + Duration::from_secs(5);
         loop {
             tokio::select! {

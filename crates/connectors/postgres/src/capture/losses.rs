@@ -85,7 +85,8 @@ pub(super) fn can_be_lossy(kind: &Kind, forms: &ValueModes) -> bool {
 
 /// Returns what converting the value `text` has lost, if anything.
 pub(super) fn loss(kind: &Kind, forms: &ValueModes, text: &str) -> Option<Loss> {
-    let (numbers, times) = (forms.modes.decimal, forms.modes.time);
+    let numbers = forms.modes.decimal;
+    let times = forms.modes.time;
     let has_microseconds = || {
         text.split_once('.').is_some_and(|(_, fraction)| {
             fraction.bytes().take_while(u8::is_ascii_digit).count() > 3
@@ -144,10 +145,8 @@ mod tests {
 
     #[test]
     fn only_approximated_values_are_reported() {
-        let (double, connect) = (
-            "decimal.handling.mode=double",
-            "time.precision.mode=connect",
-        );
+        let double = "decimal.handling.mode=double";
+        let connect = "time.precision.mode=connect";
         let array = |element: Kind| Kind::Array(element.into(), ',');
         let cases = [
             ("", Kind::Interval, "100:00:00.5", "1 mon", INTERVAL),

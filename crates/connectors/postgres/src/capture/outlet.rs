@@ -60,7 +60,8 @@ impl BatchSender {
 
     /// Re-stores a position together with the reason why streaming cannot resume from it.
     pub(super) async fn send_loss(&self, position: Position, reason: String) -> Result<()> {
-        let (mut batch, mut offset) = (SourceBatch::default(), position.to_offset());
+        let mut batch = SourceBatch::default();
+        let mut offset = position.to_offset();
         offset.insert(LOSS_REASON_KEY.to_owned(), reason.into());
         batch.offsets.insert(self.partition.clone(), offset);
         self.snapshots.attach(&mut batch);

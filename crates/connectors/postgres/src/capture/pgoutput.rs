@@ -101,7 +101,8 @@ pub(super) enum Cell<'a> {
 /// Reads the body of a `CopyData`.
 pub(super) fn parse(body: &[u8]) -> Result<ReplicationMessage<'_>> {
     let mut reader = Reader::new(body);
-    let (kind, lsn) = (reader.u8()?, Lsn(reader.u64()?));
+    let kind = reader.u8()?;
+    let lsn = Lsn(reader.u64()?);
     match kind {
         b'k' => Ok(ReplicationMessage::Keepalive {
             end: lsn,
@@ -131,14 +132,13 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
         },
         b'Y' => Message::Type,
         b'R' => {
-            let (oid, id, identity) = (
-                reader.u32()?,
-                TableId::new(reader.text()?, reader.text()?),
-                reader.u8()?,
-            );
+            let oid = reader.u32()?;
+            let id = TableId::new(reader.text()?, reader.text()?);
+            let identity = reader.u8()?;
             let mut columns = Vec::new();
             for _ in 0..reader.u16()? {
-                let (in_identity, name) = (reader.u8()? & 1 == 1, reader.text()?.into_owned());
+                let in_identity = reader.u8()? & 1 == 1;
+                let name = reader.text()?.into_owned();
                 columns.push(RelationColumn {
                     in_identity,
                     name,
@@ -154,7 +154,8 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             })
         }
         kind @ (b'I' | b'U' | b'D') => {
-            let (relation, (first, tuple)) = (reader.u32()?, tuple(&mut reader)?);
+            let relation = reader.u32()?;
+            let (first, tuple) = tuple(&mut reader)?;
             let change = match (kind, first) {
                 (b'I', b'N') => RowChange::Insert(tuple),
                 (b'U', b'N') => RowChange::Update(None, tuple),
@@ -165,7 +166,8 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             Message::Row { relation, change }
         }
         b'T' => {
-            let (count, _options) = (reader.u32()?, reader.u8()?);
+            let count = reader.u32()?;
+            let _options = reader.u8()?;
             Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
         }
         b'M' => Message::Logical {
@@ -178,7 +180,8 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
 }
 
 fn tuple<'a>(reader: &mut Reader<'a>) -> Result<(u8, Tuple<'a>)> {
-    let (kind, count) = (reader.u8()?, reader.u16()?);
+    let kind = reader.u8()?;
+    let count = reader.u16()?;
     let mut cells = Vec::with_capacity(count.into());
     for _ in 0..count {
         cells.push(match reader.u8()? {

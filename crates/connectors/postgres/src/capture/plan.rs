@@ -69,10 +69,8 @@ pub(super) async fn plan_startup(
     changes: &mut Changes,
     survey: &mut CatalogMonitor,
 ) -> Result<Plan> {
-    let (mode, mut session) = (
-        settings.config.string("snapshot.mode"),
-        connect(settings).await?,
-    );
+    let mode = settings.config.string("snapshot.mode");
+    let mut session = connect(settings).await?;
     if mode == "initial_only" {
         return snapshot_only(session, stored).await;
     }
@@ -82,7 +80,9 @@ pub(super) async fn plan_startup(
         .is_some();
     let log_end = Lsn::parse(session.query_one("IDENTIFY_SYSTEM").await?.text(2))?;
 
-    let (mut resume, mut loss, mut missed) = (stored, None, None);
+    let mut resume = stored;
+    let mut loss = None;
+    let mut missed = None;
     if let Some(position) = stored {
         let commit = position.commit;
         // A standby may still catch up. A primary that is behind our offset has lost that WAL.
@@ -111,7 +111,8 @@ pub(super) async fn plan_startup(
                     "{gap}, so the tables are read again; rows that were deleted meanwhile get no \
                      event"
                 ));
-                (resume, loss) = (None, Some((position, gap)));
+                resume = None;
+                loss = Some((position, gap));
             }
             (Some(gap), Some(_)) if is_restored && known_gap.is_none() => {
                 session.close().await;

@@ -62,7 +62,8 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
     if rules.is_empty() {
         return Ok(());
     }
-    let (tables, mut chosen) = (catalog::tables(session, settings).await?, HashMap::new());
+    let tables = catalog::tables(session, settings).await?;
+    let mut chosen = HashMap::new();
     for table in tables.iter().filter(|table| table.is_captured) {
         for (patterns, identity) in &rules {
             if patterns.matches(&table.id.to_string())? {
@@ -85,7 +86,8 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
 /// If a publication lacks a column of the new identity, the server rejects all updates. An EXPLAIN
 /// of an update fails too, which rolls the change back before it is visible.
 async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) -> Result<()> {
-    let (name, oid) = (sql_name(&table.id), table.oid);
+    let name = sql_name(&table.id);
+    let oid = table.oid;
     let statement = format!("ALTER TABLE {name} REPLICA IDENTITY {identity}");
     let update = format!(
         "(SELECT format('EXPLAIN UPDATE ONLY %s SET %2$I = %2$I', attrelid::regclass, attname) FROM pg_attribute
@@ -138,7 +140,8 @@ fn autocreate_error(settings: &Settings, problem: &str) -> ConnectError {
 }
 
 async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String> {
-    let (config, name) = (&settings.config, settings.publication());
+    let config = &settings.config;
+    let name = settings.publication();
     // Publish truncates by default, so that a later config can enable them.
     let operations = OPERATIONS
         .map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));

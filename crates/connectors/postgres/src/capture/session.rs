@@ -212,7 +212,8 @@ impl Session {
     pub(super) fn peek_copy_data(&self) -> impl Iterator<Item = &[u8]> {
         let mut reader = Reader::new(&self.input);
         std::iter::from_fn(move || {
-            let (tag, length) = (reader.u8().ok()?, reader.u32().ok()?.checked_sub(4)?);
+            let tag = reader.u8().ok()?;
+            let length = reader.u32().ok()?.checked_sub(4)?;
             reader.bytes(length as usize).ok().filter(|_| tag == b'd')
         })
     }
@@ -354,7 +355,8 @@ impl Session {
 
 /// Reads an error or a notice.
 pub(super) fn parse_error_response(body: &[u8]) -> Result<ConnectError> {
-    let (mut reader, mut fields) = (Reader::new(body), Vec::new());
+    let mut reader = Reader::new(body);
+    let mut fields = Vec::new();
     while let kind @ 1.. = reader.u8()? {
         fields.push((kind, reader.text()?));
     }

@@ -35,7 +35,8 @@ pub(super) async fn take(
     changes: &mut Changes,
     outlet: &BatchSender,
 ) -> Result<()> {
-    let (listed, mut tables) = (catalog::tables(&mut session, settings).await?, Vec::new());
+    let listed = catalog::tables(&mut session, settings).await?;
+    let mut tables = Vec::new();
     let captured: Vec<_> = listed
         .iter()
         .filter(|table| table.is_captured)
@@ -71,11 +72,9 @@ pub(super) async fn take(
                 .map_err(|error| add_table_context(error, table))?;
         }
     }
-    let (database, micros, xid) = (
-        settings.database().to_owned(),
-        now_nanos() / 1000,
-        Some(next_xid.number(0) as u32),
-    );
+    let database = settings.database().to_owned();
+    let micros = now_nanos() / 1000;
+    let xid = Some(next_xid.number(0) as u32);
     let provenance = Provenance {
         database,
         micros,
@@ -204,7 +203,8 @@ impl SnapshotReader<'_> {
             .begin(query_override.unwrap_or(&select))
             .await?;
 
-        let (mut places, mut count) = (Vec::new(), 0u64);
+        let mut places = Vec::new();
+        let mut count = 0u64;
         loop {
             let frame = self.session.next().await?;
             match frame.tag {
@@ -251,7 +251,8 @@ impl SnapshotReader<'_> {
                         0 => Snapshot::FirstInTable,
                         _ => Snapshot::True,
                     };
-                    (self.held, count) = (Some((captured.clone(), row, mark)), count + 1);
+                    self.held = Some((captured.clone(), row, mark));
+                    count = count + 1;
                     self.bytes += frame.body.len();
                     if self.outlet.is_full(&self.records, self.bytes) && !self.records.is_empty() {
                         self.bytes = 0;
@@ -274,7 +275,8 @@ impl SnapshotReader<'_> {
     /// Locks a table against DDL, and fails if it was already altered. After a table rewrite, the
     /// snapshot's older transaction would see no rows.
     async fn check_unchanged(&mut self, listed: &PgTable) -> Result<()> {
-        let (name, oid) = (sql_name(&listed.id), listed.oid);
+        let name = sql_name(&listed.id);
+        let oid = listed.oid;
         self.session
             .query(&format!("SELECT FROM {name} LIMIT 0"))
             .await?;

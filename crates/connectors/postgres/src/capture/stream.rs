@@ -172,11 +172,13 @@ impl Stream<'_> {
             StreamRange::All => Lsn(u64::MAX),
             StreamRange::Before(end) | StreamRange::RemovalsBefore(end) => end,
         };
-        let (mut sent, mut sent_at) = (self.changes.position, Instant::now());
+        let mut sent = self.changes.position;
+        let mut sent_at = Instant::now();
         let beat = Some(self.settings.config.millis("heartbeat.interval.ms"))
             .filter(|beat| !beat.is_zero());
         loop {
-            let (mut bytes, mut is_exhausted) = (0, false);
+            let mut bytes = 0;
+            let mut is_exhausted = false;
             while !self.outlet.is_full(&self.records, bytes) {
                 let Some(frame) = self.link.session.buffered()? else {
                     is_exhausted = true;
@@ -269,7 +271,8 @@ impl Stream<'_> {
                     .outlet
                     .batch(std::mem::replace(&mut self.records, room), position);
                 self.link.deliver(batch, self.outlet, self.settings).await?;
-                (sent, sent_at) = (self.changes.position, Instant::now());
+                sent = self.changes.position;
+                sent_at = Instant::now();
             }
             if is_exhausted {
                 let deadline = Instant::now()
@@ -313,15 +316,13 @@ impl Stream<'_> {
                 .map(|()| 0);
         };
         let answer = self.answer(relation, &lookup).await?;
-        let (
-            mut change,
-            Changes {
-                tables,
-                events,
-                doubts,
-                ..
-            },
-        ) = (change, &mut *self.changes);
+        let mut change = change;
+        let Changes {
+            tables,
+            events,
+            doubts,
+            ..
+        } = &mut *self.changes;
         let captured = table_by_oid(tables, relation)?;
         lookup.track_unverified(&answer, relation, captured, doubts, events);
         let bytes = lookup.fill(&answer, &mut change, captured, events)?;
@@ -353,7 +354,8 @@ impl Stream<'_> {
             if table.table.key_columns.is_empty()
                 && (is_key_unknown || now.iter().any(|it| it.key_position.is_some()))
             {
-                let (id, events) = (&table.table.id, &self.changes.events);
+                let id = &table.table.id;
+                let events = &self.changes.events;
                 let cause = if is_key_unknown {
                     "it has been dropped, so its key is unknown"
                 } else {
@@ -418,7 +420,8 @@ impl Stream<'_> {
             captured,
             self.link.session.peek_copy_data(),
         );
-        let (settings, idle) = (self.settings, self.catalog.take());
+        let settings = self.settings;
+        let idle = self.catalog.take();
         let lock_ms = settings.config.integer("snapshot.lock.timeout.ms");
         let fetch = async {
             if let Some(mut session) = idle {
@@ -470,11 +473,10 @@ impl Stream<'_> {
 
     /// Checks the catalog. A failure is only reported, and each retry gets a longer timeout.
     async fn check_catalog(&mut self) -> Result<()> {
-        let (began, limit) = (
-            Instant::now(),
-            MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6)),
-        );
-        let (settings, idle) = (self.settings, self.catalog.take());
+        let began = Instant::now();
+        let limit = MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6));
+        let settings = self.settings;
+        let idle = self.catalog.take();
         let check_catalog = async {
             let mut session = match idle {
                 Some(session) => session,

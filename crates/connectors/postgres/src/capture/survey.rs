@@ -38,7 +38,8 @@ pub(super) struct CatalogMonitor {
 impl CatalogMonitor {
     /// Without a baseline, the first check creates one.
     pub(super) fn new(baseline: Option<Baseline>) -> CatalogMonitor {
-        let (now, is_stored) = (Instant::now(), baseline.is_some());
+        let now = Instant::now();
+        let is_stored = baseline.is_some();
         CatalogMonitor {
             is_stored,
             baseline,
@@ -147,7 +148,9 @@ impl CatalogMonitor {
         session.query("COMMIT").await?;
 
         conditions::check(&coverage, settings, events);
-        let (evidence, reached, mut drift) = (&self.evidence, position.commit, Drift::default());
+        let evidence = &self.evidence;
+        let reached = position.commit;
+        let mut drift = Drift::default();
         if let Some(before) = &self.baseline {
             // A new task uses the slot's horizon. Storing ours would churn the offset.
             let horizon = &match self.horizon {

@@ -18,7 +18,8 @@ use super::reader::malformed;
 use super::{defaults, losses, values};
 
 pub(super) fn flavor(forms: &ValueModes) -> DatabaseFlavor {
-    let (text, long) = (Type::String, Type::Int64);
+    let text = Type::String;
+    let long = Type::Int64;
     let fields = [
         ("schema", &text),
         ("table", &text),
@@ -122,12 +123,10 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
             attribute.default.clear();
         }
         attribute.is_required |= column.in_identity && relation.identity != b'f';
-        let (name, type_oid, modifier, in_identity) = (
-            column.name.clone(),
-            column.type_oid,
-            column.modifier,
-            column.in_identity,
-        );
+        let name = column.name.clone();
+        let type_oid = column.type_oid;
+        let modifier = column.modifier;
+        let in_identity = column.in_identity;
         attributes.push(Attribute {
             name,
             type_oid,
@@ -243,12 +242,11 @@ impl TableVersion {
         forms: &ValueModes,
         events: &mut Events,
     ) -> Result<TableVersion> {
-        let (mut columns, mut conversions) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut conversions = Vec::new();
         for attribute in &attributes {
-            let (name, type_name) = (
-                attribute.name.clone(),
-                type_name(attribute, &types).to_owned(),
-            );
+            let name = attribute.name.clone();
+            let type_name = type_name(attribute, &types).to_owned();
             let kinds::ResolvedType {
                 kind,
                 size: (length, scale),
@@ -371,7 +369,8 @@ impl TableVersion {
         let mut attributes = self.attributes.clone();
         for index in misfits {
             // Remove the default too, or a converter would replace the null with it.
-            (attributes[index].is_required, attributes[index].default) = (false, String::new());
+            attributes[index].is_required = false;
+            attributes[index].default = String::new();
         }
         TableVersion::new(
             self.table.id.clone(),

@@ -16,11 +16,9 @@ fn split_era(text: &str) -> (&str, bool) {
 
 fn days(text: &str, is_bc: bool) -> Option<i64> {
     let mut parts = text.splitn(3, '-');
-    let (year, month, day): (i32, u8, u8) = (
-        parts.next()?.parse().ok()?,
-        parts.next()?.parse().ok()?,
-        parts.next()?.parse().ok()?,
-    );
+    let year: i32 = parts.next()?.parse().ok()?;
+    let month: u8 = parts.next()?.parse().ok()?;
+    let day: u8 = parts.next()?.parse().ok()?;
     Some(epoch_days(if is_bc { 1 - year } else { year }, month, day))
 }
 
@@ -70,7 +68,8 @@ pub(super) struct Interval {
 
 /// Reads `1 year -2 mons +3 days -04:05:06.7`, of which any part may be missing.
 pub(super) fn interval(text: &str) -> Option<Interval> {
-    let (mut interval, mut words) = (Interval::default(), text.split(' '));
+    let mut interval = Interval::default();
+    let mut words = text.split(' ');
     while let Some(word) = words.next() {
         match words.next().map(|unit| unit.trim_end_matches('s')) {
             Some("year") => interval.years = word.parse().ok()?,
@@ -117,7 +116,8 @@ fn take_item(rest: &mut &str, end: char) -> Option<Option<String>> {
         *rest = after;
         return Some((bare != "NULL").then(|| bare.to_owned()));
     };
-    let (mut item, mut characters) = (String::new(), quoted.chars());
+    let mut item = String::new();
+    let mut characters = quoted.chars();
     loop {
         match characters.next()? {
             '"' => break,

@@ -150,7 +150,8 @@ impl Lookup {
             .iter()
             .map(|(name, text)| format!(r#"format('%s', {name}) COLLATE "C" = {text}"#))
             .collect();
-        let (table, has_same_text) = (sql_name(&captured.table.id), same_texts.join(" AND "));
+        let table = sql_name(&captured.table.id);
+        let has_same_text = same_texts.join(" AND ");
         Some(Lookup {
             xid,
             columns,
@@ -300,7 +301,8 @@ impl LookupCache {
         captured: &TableVersion,
         later: impl Iterator<Item = &'a [u8]>,
     ) -> Vec<Lookup> {
-        let (mut lookups, mut xid) = (vec![first.clone()], first.xid);
+        let mut lookups = vec![first.clone()];
+        let mut xid = first.xid;
         for body in later {
             match pgoutput::parse(body) {
                 _ if lookups.len() > self.reach => break,
@@ -354,10 +356,9 @@ impl LookupCache {
                 Some(error) => {
                     let answer = LookupResult::Unreadable(error.to_string());
                     self.access = None;
-                    (self.reach, self.denied) = (
-                        0,
-                        has_code(&error, "42501").then(|| (Instant::now(), answer.clone())),
-                    );
+                    self.reach = 0;
+                    self.denied =
+                        has_code(&error, "42501").then(|| (Instant::now(), answer.clone()));
                     return Ok(answer);
                 }
             }
@@ -514,7 +515,8 @@ fn invisible_xids_sql(xids: &[u32]) -> String {
 
 /// Waits until queries see `xid`. With synchronous replication, that requires a standby's ack.
 pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
-    let (query, began) = (invisible_xids_sql(&[xid]), Instant::now());
+    let query = invisible_xids_sql(&[xid]);
+    let began = Instant::now();
     while !session.query(&query).await?.is_empty() {
         if began.elapsed() >= VISIBILITY_TIMEOUT {
             return Err(ConnectError::retriable(format!(

@@ -158,11 +158,9 @@ impl UnverifiedValues {
             rows.keys.retain(|_, end| *end > reached);
             !rows.keys.is_empty() || rows.any_key > reached
         });
-        let (horizon, mut room, mut stored) = (
-            self.after_commit_lsn().max(reached),
-            MAX_STORED_KEYS,
-            Vec::<StoredEntry>::new(),
-        );
+        let horizon = self.after_commit_lsn().max(reached);
+        let mut room = MAX_STORED_KEYS;
+        let mut stored = Vec::<StoredEntry>::new();
         for (subject, rows) in &self.subjects {
             let mut open = rows
                 .keys
@@ -255,7 +253,8 @@ mod tests {
 
     #[test]
     fn only_changes_that_the_lookup_may_have_seen_are_recorded() {
-        let (text, kept) = (Cell::Text(b"new"), Cell::Unchanged);
+        let text = Cell::Text(b"new");
+        let kept = Cell::Unchanged;
         let cases = [
             (19, RowChange::Update(None, row("0", text)), true),
             (19, RowChange::Update(None, row("0", Cell::Null)), true),

@@ -181,7 +181,8 @@ fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
         micros,
     } = text::interval(text).ok_or(OUT_OF_RANGE)?;
     if forms.interval_as_text {
-        let (hours, minutes) = (micros / 3_600_000_000, micros / 60_000_000 % 60);
+        let hours = micros / 3_600_000_000;
+        let minutes = micros / 60_000_000 % 60;
         let seconds = BigDecimal::new((micros % 60_000_000).into(), 6)
             .normalized()
             .to_plain_string();
@@ -278,9 +279,8 @@ pub(super) fn toast_placeholder(
     schema: &SchemaRef,
     forms: &ValueModes,
 ) -> ConversionResult {
-    let (bytes, text) = (forms.placeholder.bytes(), || {
-        forms.placeholder.text().to_owned()
-    });
+    let bytes = forms.placeholder.bytes();
+    let text = || forms.placeholder.text().to_owned();
     let numbers =
         |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());
     Ok(match (kind, &schema.ty) {
@@ -332,10 +332,8 @@ mod tests {
 
     #[test]
     fn trailing_zeros_are_stripped_only_in_keys() {
-        let (forms, kind) = (
-            ValueModes::new(&super::super::config::test_settings("").config).unwrap(),
-            Kind::Numeric(None),
-        );
+        let forms = ValueModes::new(&super::super::config::test_settings("").config).unwrap();
+        let kind = Kind::Numeric(None);
         let schema = SchemaRef::new(kind.schema(&forms).unwrap());
         let scale = |text: &str| {
             convert(&kind, &schema, &forms, text)

@@ -78,7 +78,8 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
         } else {
             None
         };
-        let (name, has_loose_collation) = (field(row, 1).to_owned(), field(row, 14) == "t");
+        let name = field(row, 1).to_owned();
+        let has_loose_collation = field(row, 14) == "t";
         Column {
             name,
             ty,

@@ -23,7 +23,8 @@ const IGNORED_PARAMETERS: &[&str] = &[
 
 /// Returns the connection options and the schema search path.
 pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
-    let (server, mut parameters) = (url.server()?, url.parameters.clone());
+    let server = url.server()?;
+    let mut parameters = url.parameters.clone();
     let user = parameters.take("user").ok_or("set connection.user")?;
     let mut options = Options::new(
         &server.host,

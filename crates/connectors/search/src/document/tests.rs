@@ -25,10 +25,8 @@ fn write_document(
     mapped: &serde_json::Value,
     earlier: Option<&str>,
 ) -> (String, Vec<String>) {
-    let (settings, record) = (
-        from_pairs(&[]).unwrap(),
-        Record::new("t", Data::default(), data.clone()),
-    );
+    let settings = from_pairs(&[]).unwrap();
+    let record = Record::new("t", Data::default(), data.clone());
     let form = choose_encoding("", data.schema.as_deref().unwrap(), &[mapped], true).form;
     let earlier = earlier.map(|json| serde_json::from_str(json).unwrap());
     let (document, losses) = Writer::new(&settings, &record, "i")

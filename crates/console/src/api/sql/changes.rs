@@ -16,9 +16,12 @@ use crate::plan::{ChangePlan, pluralize};
 use crate::problem::{Cause, Result};
 
 pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (statements, properties) = (split_script(call.text("sql")?)?, properties(call)?);
-    let (mut dropped, mut warnings) = (Vec::<String>::new(), Vec::<String>::new());
-    let (mut kept, mut written) = (Vec::new(), Vec::new());
+    let statements = split_script(call.text("sql")?)?;
+    let properties = properties(call)?;
+    let mut dropped = Vec::<String>::new();
+    let mut warnings = Vec::<String>::new();
+    let mut kept = Vec::new();
+    let mut written = Vec::new();
     let needs_catalog = statements
         .iter()
         .any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));

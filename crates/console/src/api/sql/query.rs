@@ -52,7 +52,8 @@ async fn route_query(
     declarations: &[ScriptStatement],
     events: &EventStream,
 ) -> Result<()> {
-    let (text, has_server) = (&query.text, call.clients().settings.sql.is_some());
+    let text = &query.text;
+    let has_server = call.clients().settings.sql.is_some();
     if !has_server
         && let Ok(Statement::List(Listing::Topics { all, .. })) = parse_statement(text, &AnyType)
     {

@@ -178,10 +178,8 @@ impl ResultBuffer {
             QueryBackend::DeclaredTopics => "standIn",
         };
         let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
-        (event["columns"], event["progress"]) = (
-            self.columns.take(),
-            self.progress.clone().filter(|_| !is_last).into(),
-        );
+        event["columns"] = self.columns.take();
+        event["progress"] = self.progress.clone().filter(|_| !is_last).into();
         for (name, items) in [
             ("rows", &mut self.rows),
             ("warnings", &mut self.warnings),

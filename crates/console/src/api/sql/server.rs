@@ -41,10 +41,8 @@ pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
         describe(rest, "SHOW QUERIES;")
     )?;
     let source = |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": str_or_empty(&it["valueFormat"])});
-    let (streams, tables) = (
-        array_or_empty(&streams["streams"]).iter(),
-        array_or_empty(&tables["tables"]).iter(),
-    );
+    let streams = array_or_empty(&streams["streams"]).iter();
+    let tables = array_or_empty(&tables["tables"]).iter();
     let sources: Value = streams
         .map(|it| source(it, "STREAM"))
         .chain(tables.map(|it| source(it, "TABLE")))
@@ -132,8 +130,9 @@ pub(super) async fn send_rows(
     events: &EventStream,
 ) -> Result<()> {
     let has_end = is_ad_hoc(text);
-    let (mut newest, mut has_changes, mut ticks) =
-        (VecDeque::new(), false, interval(EVENT_INTERVAL));
+    let mut newest = VecDeque::new();
+    let mut has_changes = false;
+    let mut ticks = interval(EVENT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let arrived = tokio::select! {

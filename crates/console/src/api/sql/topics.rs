@@ -105,10 +105,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) async fn send_topic_list(self, shows_all: bool, events: &EventStream) -> Result<()> {
-        let (names, mut answer) = (
-            self.topics().names().await?,
-            ResultBuffer::new(QueryBackend::Topics),
-        );
+        let names = self.topics().names().await?;
+        let mut answer = ResultBuffer::new(QueryBackend::Topics);
         let listed: Value = names
             .iter()
             .filter(|name| shows_all || !name.starts_with('_'))
@@ -131,11 +129,9 @@ impl<'a> Reader<'a> {
         }
         let answer = RefCell::new(answer);
         let outcome = {
-            let (mut work, mut deadline, mut ticks) = (
-                pin!(self.run(query, &answer)),
-                pin!(sleep(QUERY_TIMEOUT)),
-                interval(EVENT_INTERVAL),
-            );
+            let mut work = pin!(self.run(query, &answer));
+            let mut deadline = pin!(sleep(QUERY_TIMEOUT));
+            let mut ticks = interval(EVENT_INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {

@@ -130,7 +130,8 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema =
         Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
-    (schema.name, schema.doc) = (text("name"), text("doc"));
+    schema.name = text("name");
+    schema.doc = text("doc");
     if let Some(version @ Json::Number(text)) = node.get("version")
         && is_integer(text)
     {
@@ -162,7 +163,8 @@ fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
             "Struct schema's \"fields\" argument is not an array.",
         ));
     };
-    let (mut fields, mut names) = (Vec::with_capacity(nodes.len()), HashSet::new());
+    let mut fields = Vec::with_capacity(nodes.len());
+    let mut names = HashSet::new();
     for node in nodes {
         let name = node
             .get("field")

@@ -83,7 +83,8 @@ impl Style {
     /// Writes null or the schema's default. Rejects a value of the wrong type.
     fn write_absent(self, out: &mut Vec<u8>, schema: &Schema, value: &Value) -> Result<()> {
         if !value.is_null() {
-            let (ty, class) = (schema.ty.name(), java_class(value));
+            let ty = schema.ty.name();
+            let class = java_class(value);
             return Err(ConnectError::data(match schema.logical() {
                 Some(Logical::Decimal) => {
                     format!("Invalid type for Decimal, expected BigDecimal but was class {class}")

@@ -15,10 +15,8 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         .iter()
         .position(|byte| *byte == b'\n')
         .unwrap_or(rest.len());
-    let (text, record) = (
-        String::from_utf8_lossy(&rest[..end]),
-        rest.get(end + 1..).unwrap_or_default(),
-    );
+    let text = String::from_utf8_lossy(&rest[..end]);
+    let record = rest.get(end + 1..).unwrap_or_default();
     let flag = |bit: u8| (flags >> bit) & 1 == 1;
     let options = Options {
         is_enhanced: flag(0),

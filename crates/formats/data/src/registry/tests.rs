@@ -21,10 +21,8 @@ fn codec_from_text(
 }
 
 fn serialize(format: SchemaType, data: &Data, options: Options) -> (String, Vec<u8>) {
-    let (text, mut bytes) = (
-        super::text(format, data.schema.as_deref(), options).expect("a text"),
-        Vec::new(),
-    );
+    let text = super::text(format, data.schema.as_deref(), options).expect("a text");
+    let mut bytes = Vec::new();
     codec_from_text(format, &text, options)
         .expect("a plan")
         .write(&data.value, &mut bytes, &|_| ())
@@ -158,14 +156,12 @@ fn cli_decoders_read_converter_output() {
     ]) {
         let (text, bytes) = serialize(format, &sample_order(), null_keeping_options());
         let parsed = ottla_schema::parse(format, &text, &[], Strictness::New).expect("valid");
-        let (codec, mut json) = (
-            parsed.codec(&CodecOptions {
-                plain_json: true,
-                validate: true,
-                ..CodecOptions::default()
-            }),
-            Vec::new(),
-        );
+        let codec = parsed.codec(&CodecOptions {
+            plain_json: true,
+            validate: true,
+            ..CodecOptions::default()
+        });
+        let mut json = Vec::new();
         codec
             .expect("a codec")
             .decode(&[], &bytes, &mut json)
@@ -335,10 +331,8 @@ fn a_type_name_resolves_in_its_original_namespace() {
 
 #[test]
 fn connect_and_cli_decode_unusual_avro_identically() {
-    let (ints, too_long) = (
-        r#"{"type":"array","items":"int"}"#,
-        [&[0x80; 9][..], &[2]].concat(),
-    );
+    let ints = r#"{"type":"array","items":"int"}"#;
+    let too_long = [&[0x80; 9][..], &[2]].concat();
     let cases: [(&str, &[u8], Option<&str>); 6] = [
         (r#""boolean""#, &[2], None),
         (r#""long""#, &too_long, None),
@@ -360,10 +354,8 @@ fn connect_and_cli_decode_unusual_avro_identically() {
         );
         let parsed =
             ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::New).expect("valid");
-        let (codec, mut json) = (
-            parsed.codec(&CodecOptions::default()).expect("a codec"),
-            Vec::new(),
-        );
+        let codec = parsed.codec(&CodecOptions::default()).expect("a codec");
+        let mut json = Vec::new();
         assert_eq!(
             codec.decode(&[], bytes, &mut json).ok().map(|()| &json[..]),
             expected.map(str::as_bytes),
@@ -461,11 +453,10 @@ fn an_avro_file_preserves_the_union_branch() {
             .read(Bytes::from_static(bytes), &|_| ())
             .expect("read");
         for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
-            let (writer, mut out) = (
+            let writer =
                 super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data)
-                    .expect("a writer"),
-                Vec::new(),
-            );
+                    .expect("a writer");
+            let mut out = Vec::new();
             writer.write(&data.value, &mut out).expect("written");
             let read = codec_from_text(SchemaType::Avro, writer.text(), Options::default())
                 .expect("a plan")
@@ -506,10 +497,8 @@ fn a_json_union_takes_the_branch_that_keeps_the_nested_members() {
 
 #[test]
 fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
-    let (id, amount) = (
-        r#"{"properties":{"id":{"type":"integer"}}}"#,
-        r#"{"properties":{"amount":{"type":"integer"}}}"#,
-    );
+    let id = r#"{"properties":{"id":{"type":"integer"}}}"#;
+    let amount = r#"{"properties":{"amount":{"type":"integer"}}}"#;
     let array = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
     for (base, own, record, expected) in [
         (
@@ -538,10 +527,8 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
 
 #[test]
 fn json_all_of_merges_map_array_and_integer_types() {
-    let (map, object) = (
-        r#"{"type":"object","additionalProperties":{"type":"string"}}"#,
-        r#"{"type":"object","required":["x"]}"#,
-    );
+    let map = r#"{"type":"object","additionalProperties":{"type":"string"}}"#;
+    let object = r#"{"type":"object","required":["x"]}"#;
     let ids = r#"{"type":"array","items":{"properties":{"id":{"type":"integer"}}}}"#;
     let amounts = r#"{"type":"array","items":{"properties":{"amount":{"type":"integer"}}}}"#;
     for (base, own, value, expected) in [
@@ -600,15 +587,13 @@ fn a_json_union_picks_the_branch_without_precision_loss() {
 fn values_that_do_not_fit_the_latest_schema_are_rejected() {
     let latest = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"string","default":"x"}]}"#;
     let write = |entries: &[(&str, i64)]| {
-        let (value, mut out) = (
-            Value::Map(
-                entries
-                    .iter()
-                    .map(|(key, value)| ((*key).into(), (*value).into()))
-                    .collect(),
-            ),
-            Vec::new(),
+        let value = Value::Map(
+            entries
+                .iter()
+                .map(|(key, value)| ((*key).into(), (*value).into()))
+                .collect(),
         );
+        let mut out = Vec::new();
         codec_from_text(SchemaType::Avro, latest, Options::default())?
             .write(&value, &mut out, &|_| ())
             .map(|()| out)
@@ -661,10 +646,8 @@ fn protobuf_groups_and_edition_features_are_applied() {
         ),
         (edition, &[], "Struct{b=0,m={},r=[]}"),
     ] {
-        let (plan, mut again) = (
-            codec_from_text(SchemaType::Protobuf, text, Options::default()).expect("a plan"),
-            Vec::new(),
-        );
+        let plan = codec_from_text(SchemaType::Protobuf, text, Options::default()).expect("a plan");
+        let mut again = Vec::new();
         let unknown_group = [0x7b, 8, 1, 0x7c];
         let read = plan
             .read([bytes, &unknown_group].concat().into(), &|_| ())

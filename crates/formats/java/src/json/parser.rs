@@ -249,12 +249,14 @@ impl<'a> Parser<'a> {
 
     /// Skips the next value and returns its text. Objects are only checked for balanced braces.
     pub fn skip(&mut self) -> Result<&'a str> {
-        let (is_object, start) = (self.peek() == Some(b'{'), self.at);
+        let is_object = self.peek() == Some(b'{');
+        let start = self.at;
         if !is_object {
             self.value()?;
             return Ok(&self.text[start..self.at]);
         }
-        let (mut open, mut is_quoted) = (0usize, false);
+        let mut open = 0usize;
+        let mut is_quoted = false;
         while let Some(byte) = self.byte() {
             self.at += 1;
             match byte {
@@ -291,7 +293,8 @@ impl<'a> Parser<'a> {
 
     fn array(&mut self, depth: usize) -> Result<Json<'a>> {
         self.at += 1;
-        let (mut items, mut is_closed) = (Vec::new(), self.eat(b']'));
+        let mut items = Vec::new();
+        let mut is_closed = self.eat(b']');
         while !is_closed {
             items.push(self.parse_nested(depth)?);
             is_closed = self.closes(b']')?;
@@ -301,7 +304,8 @@ impl<'a> Parser<'a> {
 
     fn object(&mut self, depth: usize) -> Result<Json<'a>> {
         self.at += 1;
-        let (mut members, mut is_closed) = (Vec::new(), self.eat(b'}'));
+        let mut members = Vec::new();
+        let mut is_closed = self.eat(b'}');
         while !is_closed {
             members.push((self.name()?, self.parse_nested(depth)?));
             is_closed = self.closes(b'}')?;

@@ -120,7 +120,8 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
     } else if wide.is_infinite() {
         return string(out, if wide < 0.0 { "-Infinity" } else { "Infinity" });
     }
-    let (start, is_plain) = (out.len(), wide == 0.0 || (1e-3..1e7).contains(&wide.abs()));
+    let start = out.len();
+    let is_plain = wide == 0.0 || (1e-3..1e7).contains(&wide.abs());
     if is_plain {
         write_formatted(out, format_args!("{value:?}"));
     } else {
@@ -220,16 +221,17 @@ pub fn pretty_print(json: &str) -> String {
     // Cap the indentation, or deep nesting could make the output a hundred times larger.
     const MAX_LEVELS: usize = 32;
     let mut out = String::new();
-    let (mut depth, mut in_string, mut escaped, mut previous) = (0, false, false, ' ');
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut escaped = false;
+    let mut previous = ' ';
     for character in json.chars() {
         if in_string {
             in_string = escaped || character != '"';
             escaped = !escaped && character == '\\';
         } else {
-            let (opened, closes) = (
-                matches!(previous, '[' | '{'),
-                matches!(character, ']' | '}'),
-            );
+            let opened = matches!(previous, '[' | '{');
+            let closes = matches!(character, ']' | '}');
             depth = depth + usize::from(opened) - usize::from(closes);
             if opened != closes || previous == ',' {
                 out.push('\n');

@@ -28,10 +28,8 @@ impl Calendar {
         } else {
             (0, days + 719_470)
         };
-        let (year, day) = (
-            centuries * 100 + (4 * days + 3).div_euclid(1461),
-            (4 * days + 3).rem_euclid(1461) / 4,
-        );
+        let year = centuries * 100 + (4 * days + 3).div_euclid(1461);
+        let day = (4 * days + 3).rem_euclid(1461) / 4;
         let month = (5 * day + 2) / 153;
         (
             year + i64::from(month >= 10),
@@ -42,10 +40,8 @@ impl Calendar {
 
     /// Returns days since 1970. Years are counted from March, so that the leap day comes last.
     pub(super) fn epoch_day(self, year: i64, month: i64, day: i64) -> i64 {
-        let (year, month) = (
-            year + (month - 3).div_euclid(12),
-            (month - 3).rem_euclid(12),
-        );
+        let year = year + (month - 3).div_euclid(12);
+        let month = (month - 3).rem_euclid(12);
         let common = year * 365 + year.div_euclid(4) + (153 * month + 2) / 5 + day - 1;
         let gregorian = common - year.div_euclid(100) + year.div_euclid(400) - 719_468;
         if self.is_gregorian(gregorian) {

@@ -33,10 +33,8 @@ fn parse(pattern: &str, text: &str) -> Result<i64, String> {
 #[test]
 fn times_are_printed_as_by_java() {
     check_golden_table("format.jsonl", |pattern, row| {
-        let (zone, ms) = (
-            ZoneId::parse(row[1].as_str().unwrap()).unwrap(),
-            row[2].as_i64().unwrap(),
-        );
+        let zone = ZoneId::parse(row[1].as_str().unwrap()).unwrap();
+        let ms = row[2].as_i64().unwrap();
         let simple = SimpleDateFormat::new(pattern).map(|format| format.format_in_zone(ms, &zone));
         let formatted = DateTimeFormatter::from_pattern(pattern)
             .and_then(|format| format.format(Temporal::instant(ms, &zone)));

@@ -37,7 +37,8 @@ impl<'a> Input<'a> {
         if self.rest.is_empty() {
             return Ok(());
         }
-        let (size, end) = (self.size, self.size - self.rest.len());
+        let size = self.size;
+        let end = self.size - self.rest.len();
         Err(Fault::new(format!(
             "the value ends after {end} of {size} bytes; another schema may have written it"
         )))

@@ -19,7 +19,8 @@ pub(super) fn decode(
     bytes: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), Fault> {
-    let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
+    let start = out.len();
+    let limit = limits::avro_converted_bytes(bytes.len());
     // Each item prints at least two bytes, so at most `limit / 2` items can fit.
     let input = Input::new(bytes, limit / 2);
     let mut decoder = Decoder {
@@ -140,7 +141,8 @@ impl<'a> Decoder<'a> {
 
     fn union(&mut self, id: Id, branches: &[Id]) -> Result<(), Fault> {
         let position = self.input.branch(branches.len())?;
-        let (branch, start) = (branches[position], self.out.len());
+        let branch = branches[position];
+        let start = self.out.len();
         let name = &self.plan.prepared[id].texts[position];
         if matches!(self.plan.types[branch].kind, Kind::Null) {
             return self.value(branch);
@@ -168,8 +170,9 @@ impl<'a> Decoder<'a> {
 
     /// Returns whether the union value written at `start` is ambiguous without its branch name.
     fn needs_name(&self, id: Id, branches: &[Id], position: usize, start: usize) -> bool {
-        let (types, prepared, printed) =
-            (&self.plan.types, self.plan.union(id), &self.out[start..]);
+        let types = &self.plan.types;
+        let prepared = self.plan.union(id);
+        let printed = &self.out[start..];
         match &types[branches[position]].kind {
             Kind::Boolean | Kind::Array(_) => false,
             Kind::Record(record) => *prepared.needs_name[position].get_or_init(|| {

@@ -116,7 +116,8 @@ impl<'a> Findings<'a> {
         reader: &Types,
         writer: &Types,
     ) -> Vec<Incompatibility> {
-        let (mut report, mut bytes) = (Vec::new(), 0);
+        let mut report = Vec::new();
+        let mut bytes = 0;
         for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
             let (kind, message) =
                 self.message(finding, &reader[finding.reader], &writer[finding.writer]);
@@ -127,10 +128,8 @@ impl<'a> Findings<'a> {
             {
                 cause = inner;
             }
-            let (field, reason) = (
-                self.field(cause.place, reader),
-                explain_finding(cause, reader, writer),
-            );
+            let field = self.field(cause.place, reader);
+            let reason = explain_finding(cause, reader, writer);
             bytes += message.len() + field.len() + reason.len();
             // Finding a missing symbol scans all symbols, so count that work.
             if let Mismatch::Symbols(_, theirs) = cause.mismatch {
@@ -190,7 +189,8 @@ impl<'a> Findings<'a> {
         reader: &Node,
         writer: &Node,
     ) -> (&'static str, String) {
-        let (new, old) = (Incompatibility::READER, Incompatibility::WRITER);
+        let new = Incompatibility::READER;
+        let old = Incompatibility::WRITER;
         let path = |last| self.path(finding.place, last);
         let (kind, description, detail) = match finding.mismatch {
             Mismatch::Type | Mismatch::EnumField => (
@@ -290,7 +290,8 @@ fn explain_finding(finding: &Finding<'_>, reader: &Types, writer: &Types) -> Str
         ),
         kind => kind.name().to_owned(),
     };
-    let (ours, theirs) = (name(reader, finding.reader), name(writer, finding.writer));
+    let ours = name(reader, finding.reader);
+    let theirs = name(writer, finding.writer);
     match finding.mismatch {
         Mismatch::Type | Mismatch::Branch(_) => {
             format!("the writer can write {theirs}, and the reader takes only {ours}")

@@ -71,7 +71,8 @@ impl HazardSearch<'_> {
     }
 
     fn pair(&mut self, ours: Id, theirs: Id, field: &str) -> Result<(), SchemaError> {
-        let (reader, writer) = (self.reader, self.writer);
+        let reader = self.reader;
+        let writer = self.writer;
         match (&reader[ours].kind, &writer[theirs].kind) {
             (Kind::Union(read), Kind::Union(written)) => self.branches(read, written, field),
             (Kind::Union(read), _) => self.branches(read, &[theirs], field),
@@ -98,7 +99,8 @@ impl HazardSearch<'_> {
 
     /// Pairs each writer union branch with the reader branch that it resolves to.
     fn branches(&mut self, read: &[Id], written: &[Id], field: &str) -> Result<(), SchemaError> {
-        let (reader, writer) = (self.reader, self.writer);
+        let reader = self.reader;
+        let writer = self.writer;
         self.report.spend(
             read.iter()
                 .map(|&id| {
@@ -126,7 +128,8 @@ impl HazardSearch<'_> {
     }
 
     fn records(&mut self, record: &str, ours: &Record, theirs: &Record) -> Result<(), SchemaError> {
-        let (mut read, mut unwritten) = (HashSet::new(), Vec::new());
+        let mut read = HashSet::new();
+        let mut unwritten = Vec::new();
         for (position, (name, field)) in ours.fields.iter().enumerate() {
             self.report.spend(field.aliases.len())?;
             let place = self.report.name(record, name)?;
@@ -213,7 +216,8 @@ fn type_names<'a>(
     with_details: bool,
     report: &mut HazardReport,
 ) -> Result<Vec<&'a str>, SchemaError> {
-    let (mut names, mut left) = (Vec::new(), vec![id]);
+    let mut names = Vec::new();
+    let mut left = vec![id];
     while let Some(id) = left.pop() {
         report.spend(1)?;
         let node = &types[id];
@@ -280,7 +284,8 @@ fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, Str
             (precision < digits).then_some(("DECIMAL_PRECISION_NARROWED", reason))
         };
     }
-    let (read, written) = (semantic_type(ours), semantic_type(theirs));
+    let read = semantic_type(ours);
+    let written = semantic_type(theirs);
     // Dropping the `uuid` logical type from a string does not change its value.
     if read == written
         || (read.is_none()

@@ -66,10 +66,8 @@ impl Logical {
         }
         let decimal = |max_precision: f64| {
             let number = |json: &Json<'_>| usize::try_from(json.as_int()?).ok();
-            let (precision, scale) = (
-                number(definition.get("precision")?)?,
-                definition.get("scale").map_or(Some(0), number)?,
-            );
+            let precision = number(definition.get("precision")?)?;
+            let scale = definition.get("scale").map_or(Some(0), number)?;
             (precision > 0 && precision as f64 <= max_precision && scale <= precision)
                 .then_some(Logical::Decimal { precision, scale })
         };

@@ -43,7 +43,8 @@ impl MapOrder {
     pub(super) fn close(&mut self, mark: usize, out: &mut Vec<u8>) {
         let entries = &mut self.0[mark..];
         if entries.len() > 1 {
-            let (start, end) = (entries[0].1.start, out.len());
+            let start = entries[0].1.start;
+            let end = out.len();
             let buckets = (entries.len() * 4).div_ceil(3).next_power_of_two();
             entries
                 .sort_unstable_by_key(|(hash, text)| (*hash as usize & (buckets - 1), text.start));

@@ -87,7 +87,8 @@ pub fn default_printer(
 ) -> impl Fn(&Field) -> Option<String> + use<> {
     let plan = CodecPlan::new(Arc::clone(types), options);
     move |field| {
-        let (mut bytes, mut json) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut json = Vec::new();
         write_default(
             &plan.types,
             field.id,

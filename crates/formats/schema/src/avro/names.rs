@@ -27,7 +27,8 @@ pub(super) fn check_new_name(what: &str, name: &str) -> Result<(), SchemaError> 
 /// Validates a stored schema leniently: allows Unicode names, and any namespace or alias.
 pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
     let check = |what, name: &str| check(what, name, '\u{ffff}');
-    let (mut waiting, mut seen) = (vec![types.root], vec![false; types.nodes.len()]);
+    let mut waiting = vec![types.root];
+    let mut seen = vec![false; types.nodes.len()];
     while let Some(id) = waiting.pop() {
         if std::mem::replace(&mut seen[id], true) {
             continue;
@@ -73,7 +74,8 @@ fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
 
 /// Returns whether two definitions of a name are equal, ignoring docs, aliases and enum defaults.
 pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
-    let (one, other) = (&types[first], &types[second]);
+    let one = &types[first];
+    let other = &types[second];
     if first == second {
         return true;
     } else if one.full_name() != other.full_name()

@@ -158,7 +158,8 @@ impl<'a> Comparison<'a> {
             if outcome.is_none() {
                 return Ok(None);
             }
-            let (ours, theirs) = (&self.reader[branch], &self.writer[writer]);
+            let ours = &self.reader[branch];
+            let theirs = &self.writer[writer];
             if ours.kind.name() == theirs.kind.name() && names_match(ours, theirs) {
                 cause = cause.or(outcome);
             }

@@ -116,7 +116,8 @@ impl Resolver {
             | (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
             (a, b) => discriminant(a) == discriminant(b),
         };
-        let (reader, writer) = (&self.reader, &self.writer);
+        let reader = &self.reader;
+        let writer = &self.writer;
         reader.root == writer.root
             && self.read_units == self.written_units
             && reader.nodes.iter().zip(&writer.nodes).all(is_alike)
@@ -124,7 +125,8 @@ impl Resolver {
 
     /// Checks that a non-union reader type can read the writer's type with the same unit.
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
-        let (theirs, ours) = (&self.writer[written], &self.reader[read]);
+        let theirs = &self.writer[written];
+        let ours = &self.reader[read];
         Err(Fault::new(
             match (self.written_units[written], self.read_units[read]) {
                 _ if matching::match_quality(ours, theirs).is_none() => {
@@ -216,7 +218,8 @@ impl RecordRewriter<'_> {
 
     /// Selects the reader's type for a value. If the reader has a union, writes the branch index.
     fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
-        let (reader, theirs) = (&*self.resolver.reader, &self.resolver.writer[written]);
+        let reader = &*self.resolver.reader;
+        let theirs = &self.resolver.writer[written];
         // Untrusted names can be long and are compared for every value, so charge for their length.
         self.input.spend(
             theirs
@@ -299,7 +302,8 @@ impl RecordRewriter<'_> {
     fn record(&mut self, theirs: &Record, ours: &Record, depth: usize) -> Result<(), Fault> {
         self.input
             .spend(theirs.fields.len().max(ours.fields.len()))?;
-        let (start, mut parts) = (self.out.len(), match_reader_fields(theirs, ours)?);
+        let start = self.out.len();
+        let mut parts = match_reader_fields(theirs, ours)?;
         let mut waiting = parts.iter_mut().peekable();
         for (source, (name, field)) in theirs.fields.iter().enumerate() {
             if waiting.peek().is_none_or(|part| part.source != source) {

@@ -25,7 +25,8 @@ enum WorkItem<'a> {
 /// Finds the schema's tags, including those of referenced records.
 pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), SchemaError> {
     let types = &*downcast_schema::<AvroSchema>(schema)?.types;
-    let (mut pending, mut visited) = (vec![WorkItem::Type(types.root)], HashSet::new());
+    let mut pending = vec![WorkItem::Type(types.root)];
+    let mut visited = HashSet::new();
     while let Some(next) = pending.pop() {
         match next {
             WorkItem::Field {
@@ -110,7 +111,8 @@ struct RecordIndex<'a> {
 impl<'a> RecordIndex<'a> {
     fn from_json(root: &'a Json<'a>) -> RecordIndex<'a> {
         let text = |json: &'a Json<'a>, key: &str| json.get(key).and_then(Json::as_str);
-        let (mut index, mut pending) = (RecordIndex::default(), VecDeque::from([(root, "")]));
+        let mut index = RecordIndex::default();
+        let mut pending = VecDeque::from([(root, "")]);
         while let Some((json, outer)) = pending.pop_front() {
             match (json, text(json, "type")) {
                 (Json::Array(branches), _) => {
@@ -121,10 +123,8 @@ impl<'a> RecordIndex<'a> {
                     pending.extend(json.get("values").map(|values| (values, outer)))
                 }
                 (_, Some("record" | "error")) => {
-                    let (namespace, name) = (
-                        text(json, "namespace").unwrap_or(outer),
-                        text(json, "name").unwrap_or_default(),
-                    );
+                    let namespace = text(json, "namespace").unwrap_or(outer);
+                    let name = text(json, "name").unwrap_or_default();
                     index.records.insert((namespace, name), json);
                     index.outermost.entry(name).or_insert(json);
                     let Some(Json::Array(fields)) = json.get("fields") else {

@@ -164,9 +164,8 @@ mod tests {
 
     #[test]
     fn nesting_and_zero_byte_values_are_limited() {
-        let (list, nodes) = (codec("['null','R']"), |count: usize| {
-            [vec![2; count - 1], vec![0]].concat()
-        });
+        let list = codec("['null','R']");
+        let nodes = |count: usize| [vec![2; count - 1], vec![0]].concat();
         assert_eq!(validate(&*list, &nodes(499)), Ok(()));
         assert!(
             validate(&*list, &nodes(500))

@@ -278,7 +278,8 @@ fn a_protobuf_number_that_changes_its_meaning_is_found() {
 
 #[test]
 fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
-    let (proto2, edition) = ("syntax = 'proto2';", "edition = '2023';");
+    let proto2 = "syntax = 'proto2';";
+    let edition = "edition = '2023';";
     for (head, old, new, expected) in [
         (
             proto2,
@@ -347,7 +348,8 @@ fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
 
 #[test]
 fn a_protobuf_group_differs_from_a_length_prefixed_message() {
-    let (group, message) = ("optional group G = 1 {}", "optional N g = 1;");
+    let group = "optional group G = 1 {}";
+    let message = "optional N g = 1;";
     // A registry prints an editions descriptor with its features but no `edition` statement.
     let delimited = "optional N g = 1 [features.message_encoding = DELIMITED];";
     let all_delimited = "option features.message_encoding = DELIMITED;";

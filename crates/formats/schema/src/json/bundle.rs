@@ -456,7 +456,8 @@ fn check_unevaluated(
 /// Rejects a schema that would exhaust memory during compilation. For each `unevaluated` keyword,
 /// the validator copies the property names of all subschemas that apply to the same value.
 fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Result<(), SchemaError> {
-    let (mut names, mut copied) = (vec![0; subschemas.len()], 0_usize);
+    let mut names = vec![0; subschemas.len()];
+    let mut copied = 0_usize;
     for &index in order {
         let Subschema {
             place,
@@ -491,7 +492,8 @@ fn count_visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> V
             .map(|index| counts[*index])
             .fold(0, usize::saturating_add)
     };
-    let (mut visits, mut shallower) = (Vec::new(), vec![0; subschemas.len()]);
+    let mut visits = Vec::new();
+    let mut shallower = vec![0; subschemas.len()];
     for _ in 0..=limits::DEPTH {
         let mut counts = vec![0; subschemas.len()];
         for &index in order {

@@ -33,10 +33,8 @@ impl MultipleOf {
         if self.is_zero() || divisor.is_zero() {
             return !divisor.is_zero();
         }
-        let ((digits, scale), (divisor, divisor_scale)) = (
-            self.0.as_bigint_and_scale(),
-            divisor.0.as_bigint_and_scale(),
-        );
+        let (digits, scale) = self.0.as_bigint_and_scale();
+        let (divisor, divisor_scale) = divisor.0.as_bigint_and_scale();
         // Cap at 128 zeros: a 128-bit divisor has fewer than 128 factors of 2 or 5.
         let Ok(zeros) = u32::try_from((divisor_scale - scale).min(128)) else {
             return false;

@@ -351,7 +351,8 @@ pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaErr
             limits::JSON_URI_BYTES
         )));
     }
-    let ((base_origin, base_path), (origin, path)) = (split_origin(base), split_origin(address));
+    let (base_origin, base_path) = split_origin(base);
+    let (origin, path) = split_origin(address);
     let (origin, directory) = match base_path.rfind('/') {
         _ if address.is_empty() => return Ok(base.to_owned()),
         _ if !origin.is_empty() => (origin, ""),

@@ -43,10 +43,8 @@ pub(crate) fn find_hazards(
         documents::read(&writer.canonical)?,
         documents::read_all(&writer.dependencies)?,
     );
-    let (ours, theirs) = (
-        Documents::new(&our_root, &our_dependencies)?,
-        Documents::new(&their_root, &their_dependencies)?,
-    );
+    let ours = Documents::new(&our_root, &our_dependencies)?;
+    let theirs = Documents::new(&their_root, &their_dependencies)?;
     let (seen, waiting, fingerprints, retyped) = Default::default();
     let parties = [
         [SchemaSide::reader(&ours), SchemaSide::writer(&theirs)],
@@ -205,10 +203,8 @@ impl<'a> HazardSearch<'a, '_> {
         written: &[&'a Json],
         place: &Location,
     ) -> Result<(), SchemaError> {
-        let (read, written) = (
-            expand_refs_and_all_of(self.reader, &[schema], self.report)?,
-            expand_refs_and_all_of(self.writer, written, self.report)?,
-        );
+        let read = expand_refs_and_all_of(self.reader, &[schema], self.report)?;
+        let written = expand_refs_and_all_of(self.writer, written, self.report)?;
         if written
             .iter()
             .any(|schema| matches!(schema, Json::Bool(false)))
@@ -220,7 +216,8 @@ impl<'a> HazardSearch<'a, '_> {
                 .iter()
                 .any(|keyword| keyword_values(&written, keyword).next().is_some())
         };
-        let (has_alternatives, has_constants) = (has(["anyOf", "oneOf"]), has(["enum", "const"]));
+        let has_alternatives = has(["anyOf", "oneOf"]);
+        let has_constants = has(["enum", "const"]);
         let lists_all = !has_alternatives || constant_lists(&written).next().is_some();
         let written_types = self.types(&read, &written, place)?;
         for schema in read {
@@ -418,10 +415,8 @@ impl<'a> HazardSearch<'a, '_> {
         {
             return Ok(());
         }
-        let (text, theirs) = (
-            ours.fingerprint(&mut self.fingerprints),
-            keyword_values(written, "not").collect::<Vec<_>>(),
-        );
+        let text = ours.fingerprint(&mut self.fingerprints);
+        let theirs = keyword_values(written, "not").collect::<Vec<_>>();
         let alike = theirs
             .iter()
             .find(|other| other.fingerprint(&mut self.fingerprints) == text);
@@ -455,7 +450,8 @@ impl<'a> HazardSearch<'a, '_> {
             .chain(keyword_values(written, "oneOf"))
             .collect();
         let [theirs] = lists[..] else { return Ok(()) };
-        let (mut by_text, mut by_type) = (HashMap::new(), HashMap::<_, Vec<&Json>>::new());
+        let mut by_text = HashMap::new();
+        let mut by_type = HashMap::<_, Vec<&Json>>::new();
         for alternative in ours {
             by_text.insert(alternative.fingerprint(&mut self.fingerprints), alternative);
             by_type
@@ -530,10 +526,8 @@ impl<'a> HazardSearch<'a, '_> {
         place: &Location,
     ) -> Result<TypeSet, SchemaError> {
         let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
-        let (ours, theirs) = (
-            reader.types(read, self.report)?,
-            writer.types(written, self.report)?,
-        );
+        let ours = reader.types(read, self.report)?;
+        let theirs = writer.types(written, self.report)?;
         if ours != TypeSet::NONE
             && !theirs.is_subset_of(ours)
             && self.retyped.insert(place.field.clone())

@@ -49,10 +49,8 @@ impl Links {
                 )));
             }
         }
-        let (id, ids) = (
-            documents.base(&root).to_owned(),
-            documents.ids().map(str::to_owned).collect(),
-        );
+        let id = documents.base(&root).to_owned();
+        let ids = documents.ids().map(str::to_owned).collect();
         Ok(Links {
             id,
             ids,

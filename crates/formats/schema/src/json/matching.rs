@@ -182,10 +182,8 @@ fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
             } else {
                 copies
             };
-            let (shortest, longest) = (
-                once.shortest.saturating_mul(*lo),
-                once.longest.saturating_mul(*hi),
-            );
+            let shortest = once.shortest.saturating_mul(*lo);
+            let longest = once.longest.saturating_mul(*hi);
             SubexprCost {
                 shortest,
                 longest,
@@ -194,7 +192,8 @@ fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
             }
         }
         _ => {
-            let (mut whole, mut widest) = (SubexprCost::default(), 0);
+            let mut whole = SubexprCost::default();
+            let mut widest = 0;
             for part in expr.children_iter() {
                 let part = estimate_cost(part, whole.ends(starts));
                 widest = part.places.max(widest);

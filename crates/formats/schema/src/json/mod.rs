@@ -126,7 +126,8 @@ impl Schema for JsonSchema {
                 writer.schema_type()
             )));
         };
-        let (old, new) = (writer.graph()?, self.graph()?);
+        let old = writer.graph()?;
+        let new = self.graph()?;
         Ok(compare::compare(&old, &new, policy)?
             .incompatibilities(policy, self.title.as_deref().unwrap_or_default()))
     }

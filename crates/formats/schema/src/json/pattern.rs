@@ -38,7 +38,9 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
     } else {
         &POSIX_CLASSES
     };
-    let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
+    let mut out = String::new();
+    let mut chars = pattern.chars();
+    let mut is_in_class = false;
     while let Some(c) = chars.next() {
         let escaped = if c == '\\' { chars.next() } else { None };
         let class = classes
@@ -81,7 +83,8 @@ fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
             .map(|pair| range(pair[0], pair[1]))
             .collect();
     }
-    let (mut gaps, mut next) = (String::new(), 0);
+    let mut gaps = String::new();
+    let mut next = 0;
     for pair in bounds.chunks(2) {
         gaps.extend(pair[0].checked_sub(1).map(|last| range(next, last)));
         next = pair[1] + 1;

@@ -48,7 +48,8 @@ impl Change {
     }
 
     fn description(self, path: &str) -> String {
-        let (r, w) = (Incompatibility::READER, Incompatibility::WRITER);
+        let r = Incompatibility::READER;
+        let w = Incompatibility::WRITER;
         let at = format!("at path '{path}'");
         let uncovered = "and is not covered by its partially open content model";
         match self.1 {
@@ -205,7 +206,8 @@ pub(super) struct Report<'a> {
 impl Report<'_> {
     /// Lists the breaking changes. `title` is the display name of the root record.
     pub(super) fn incompatibilities(&self, policy: Policy, title: &str) -> Vec<Incompatibility> {
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let mut stack = vec![(PathStep::Here, self.outcomes[self.root].findings.iter())];
         while let Some((_, findings)) = stack
             .last_mut()

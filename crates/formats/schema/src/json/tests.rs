@@ -246,10 +246,8 @@ fn a_change_breaks_in_one_direction() {
 
 #[test]
 fn lenient_lets_an_open_object_gain_a_property() {
-    let (old, new) = (
-        schema(&json!({"type": "object"})),
-        schema(&json!({"properties": {"a": {"type": "string"}}})),
-    );
+    let old = schema(&json!({"type": "object"}));
+    let new = schema(&json!({"properties": {"a": {"type": "string"}}}));
     assert_eq!(
         new.incompatibilities(&*old, Policy::Strict).unwrap().len(),
         1
@@ -468,10 +466,8 @@ fn posix_classes_match_java() {
             r"(?=\p{N})\<?",
         ] {
             let pattern = shape.replace('N', name);
-            let (ours, javas) = (
-                compile_matcher(&pattern).expect(&pattern),
-                Regex::new(&pattern).unwrap(),
-            );
+            let ours = compile_matcher(&pattern).expect(&pattern);
+            let javas = Regex::new(&pattern).unwrap();
             for text in ('\0'..='\u{80}')
                 .chain("\u{a0}§éÉ٣😀".chars())
                 .map(String::from)
@@ -519,7 +515,8 @@ fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
         r"(?x) a [ b] \  # c",
         "a{2}{3}",
     ];
-    let (mut different, mut refused) = (BTreeSet::new(), 0);
+    let mut different = BTreeSet::new();
+    let mut refused = 0;
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
         let (pattern, text, _, _, replaced, _): (String, String, bool, String, String, String) =
             serde_json::from_str(line).unwrap();
@@ -777,10 +774,8 @@ fn large_enums_and_unique_items_have_linear_cost() {
         )
         .is_ok()
     );
-    let (one, other) = (
-        nest(60, json!(0), |a| json!({"a": a, "b": 0, "c": 0})),
-        nest(60, json!(0), |a| json!({"a": a, "c": 0, "b": 0})),
-    );
+    let one = nest(60, json!(0), |a| json!({"a": a, "b": 0, "c": 0}));
+    let other = nest(60, json!(0), |a| json!({"a": a, "c": 0, "b": 0}));
     assert!(
         encode(
             &*modern_codec(json!({"const": one})).unwrap(),

@@ -51,7 +51,8 @@ impl fmt::Display for TypeSet {
         if *self == TypeSet::ALL {
             return f.write_str("any type");
         }
-        let (mut left, mut names) = (self.0, Vec::new());
+        let mut left = self.0;
+        let mut names = Vec::new();
         for (name, bits) in NAMES {
             if left & bits == bits {
                 left &= !bits;
@@ -188,7 +189,9 @@ pub(super) fn expand_refs_and_all_of<'a>(
     schemas: &[&'a Json],
     report: &mut HazardReport,
 ) -> Result<Vec<&'a Json>, SchemaError> {
-    let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
+    let mut all = Vec::new();
+    let mut seen = HashSet::new();
+    let mut left = schemas.to_vec();
     while let Some(schema) = left.pop() {
         report.spend(1)?;
         if !seen.insert(schema.address()) {

@@ -27,7 +27,8 @@ pub(super) struct SchemaSide<'a> {
 }
 
 pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec<Incompatibility> {
-    let (new, old) = (reader.file, writer.file);
+    let new = reader.file;
+    let old = writer.file;
     let root = Cursor {
         reader: reader.names.package(new),
         writer: writer.names.package(old),
@@ -290,10 +291,8 @@ impl<'a> Comparison<'a> {
         sort_as_map(&mut pairs, |pair| pair.0);
         self.steps += pairs.len();
         for (name, pair) in pairs {
-            let (reader, writer) = (
-                self.reader.names.enter(outer.reader, name),
-                self.writer.names.enter(outer.writer, name),
-            );
+            let reader = self.reader.names.enter(outer.reader, name);
+            let writer = self.writer.names.enter(outer.writer, name);
             let place = Cursor {
                 reader,
                 writer,

@@ -23,7 +23,8 @@ pub(crate) fn between(
     ) else {
         return Ok(());
     };
-    let (ours, theirs) = (reader.names(), writer.names());
+    let ours = reader.names();
+    let theirs = writer.names();
     let mut search = HazardSearch {
         reader: &ours,
         writer: &theirs,
@@ -235,7 +236,8 @@ impl HazardSearch<'_> {
             .collect();
         self.report.spend(by_name.len())?;
         for (field, _) in ours.all_fields() {
-            let (place, number) = (self.report.name(&ours.name, &field.name)?, field.number);
+            let place = self.report.name(&ours.name, &field.name)?;
+            let number = field.number;
             match (by_name.get(field.name.as_str()), by_number.get(&number)) {
                 (Some(namesake), _) if namesake.number == number => {
                     self.fields(scopes, &place, field, namesake)?
@@ -365,10 +367,8 @@ impl HazardSearch<'_> {
                 self.types(scopes, place, our_value, their_value)
             }
             (Type::Named(read), Type::Named(written)) => {
-                let (ours, theirs) = (
-                    self.reader.find_type(scopes[0], read),
-                    self.writer.find_type(scopes[1], written),
-                );
+                let ours = self.reader.find_type(scopes[0], read);
+                let theirs = self.writer.find_type(scopes[1], written);
                 let is_narrower = match (
                     integer_value_range(self.reader, ours, read),
                     integer_value_range(self.writer, theirs, written),
@@ -398,10 +398,8 @@ impl HazardSearch<'_> {
         let used: HashSet<i32> = numbers.values().copied().collect();
         self.report.spend(numbers.len())?;
         for constant in &theirs.constants {
-            let (place, written) = (
-                self.report.name(&ours.name, &constant.name)?,
-                constant.number,
-            );
+            let place = self.report.name(&ours.name, &constant.name)?;
+            let written = constant.number;
             match numbers.get(constant.name.as_str()) {
                 Some(&read) if read != written => {
                     self.report.add(
@@ -479,10 +477,8 @@ fn field_default<'a>(
     field: &'a Field,
     report: &mut HazardReport,
 ) -> Result<(&'a str, Option<f64>), SchemaError> {
-    let (type_name, stated) = (
-        field.kind.name().unwrap_or_default(),
-        field.default.as_deref(),
-    );
+    let type_name = field.kind.name().unwrap_or_default();
+    let stated = field.default.as_deref();
     if let Some((Definition::Enum(enumeration), _)) = names
         .find_type(scope, type_name)
         .and_then(|found| names.node(found).definition)

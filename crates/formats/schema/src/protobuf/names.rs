@@ -144,8 +144,9 @@ impl<'a> SymbolTable<'a> {
             for field in &extend.fields {
                 let own = self.declare(scope, &field.name);
                 let node = &mut self.nodes[own.0];
-                (node.extension, node.extendee, node.features) =
-                    (Some(field), extend.name.as_str(), features);
+                node.extension = Some(field);
+                node.extendee = extend.name.as_str();
+                node.features = features;
             }
         }
         for message in messages {

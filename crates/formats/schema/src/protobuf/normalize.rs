@@ -78,10 +78,8 @@ impl<'a> Normalizer<'a> {
     fn resolve(&self, scope: Scope, name: &str, user: &str) -> NormalizeResult<Scope> {
         self.names.find_type(scope, name).ok_or_else(|| {
             let place = format!("{}.{user}", self.names.full_name(scope));
-            let (name, place) = (
-                name.escape_debug(),
-                place.trim_start_matches('.').escape_debug(),
-            );
+            let name = name.escape_debug();
+            let place = place.trim_start_matches('.').escape_debug();
             SchemaError::Invalid(format!(
                 "Could not resolve type: {name} (in {place}); define it, or add a reference to its \
                  file"
@@ -222,7 +220,8 @@ impl<'a> Normalizer<'a> {
                 }
             }
             field.options.extend(field.pseudo_options());
-            (field.default, field.json_name) = (None, None);
+            field.default = None;
+            field.json_name = None;
             self.options(scope, &mut field.options)?;
         }
         Ok(())

@@ -7,7 +7,8 @@ use crate::model::{Schema, SchemaError};
 
 fn message_name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
     let file = schema.record_file();
-    let (mut names, mut messages) = (Vec::new(), &file.messages);
+    let mut names = Vec::new();
+    let mut messages = &file.messages;
     for &index in path {
         let message = messages.get(usize::try_from(index).ok()?)?;
         names.push(message.name.as_str());
@@ -28,7 +29,8 @@ pub fn has_message(schema: &dyn Schema, path: &[i32]) -> bool {
 
 /// Returns the indexes and full name of every message. The top-level messages come first.
 pub fn all_messages(schema: &dyn Schema) -> Vec<(Vec<i32>, String)> {
-    let (mut names, mut parents) = (Vec::new(), vec![Vec::new()]);
+    let mut names = Vec::new();
+    let mut parents = vec![Vec::new()];
     while let Some(parent) = parents.pop() {
         for path in (0..).map(|index| [&parent[..], &[index]].concat()) {
             let Some(name) = message_name(schema, &path) else {

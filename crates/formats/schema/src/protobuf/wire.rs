@@ -130,7 +130,8 @@ impl<'a> WireValue<'a> {
 
 /// Consumes the rest of a group and returns its fields. Nested groups need no recursion.
 fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
-    let (all, mut inner_groups) = (*bytes, 0_usize);
+    let all = *bytes;
+    let mut inner_groups = 0_usize;
     while !bytes.is_empty() {
         let len = all.len() - bytes.len();
         match decode_key(bytes).map_err(|_| Malformed::Key)? {

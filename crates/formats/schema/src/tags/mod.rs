@@ -128,7 +128,8 @@ impl Edit<'_> {
 
     /// Returns the error for a path that matches nothing. `example` shows the format's path syntax.
     pub(crate) fn unmatched_path_error(&self, example: &str) -> SchemaError {
-        let (path, entity) = (self.quoted_path(), self.entity.name());
+        let path = self.quoted_path();
+        let entity = self.entity.name();
         SchemaError::Invalid(format!(
             "No matching path '{path}' found in the schema for an {entity}; the path of a field is \
              like {example}"
@@ -159,7 +160,8 @@ pub(crate) fn group_edits_by_path<'a>(
     let mut edits = IndexMap::new();
     for (entries, adds) in [(added, true), (removed, false)] {
         for EntityTags { entity, path, tags } in entries {
-            let (entity, path) = (*entity, path.strip_prefix('.').unwrap_or(path));
+            let entity = *entity;
+            let path = path.strip_prefix('.').unwrap_or(path);
             let edit = edits.entry((entity, path)).or_insert_with(|| Edit {
                 entity,
                 path,

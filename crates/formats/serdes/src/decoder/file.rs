@@ -225,7 +225,8 @@ fn resolve_to_vec(resolver: &Resolver, data: &[u8]) -> Result<Vec<u8>> {
 
 /// Maps the writer's messages to the file's by full name, or else by unique simple name.
 fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<Vec<i32>, Vec<i32>> {
-    let (mut by_full_name, mut by_simple_name) = (HashMap::new(), HashMap::new());
+    let mut by_full_name = HashMap::new();
+    let mut by_simple_name = HashMap::new();
     for (path, name) in &own.names {
         by_full_name.insert(name.as_str(), path);
         by_simple_name

@@ -44,7 +44,8 @@ impl Reader {
 
     /// Returns the full name of a record's Protobuf message, or `None` for other formats.
     pub fn message_name(&self, framed: &Framed<'_>) -> Option<&str> {
-        let (first, mut buffer) = (self.messages.names.get(FIRST_MESSAGE)?, [0; limits::DEPTH]);
+        let first = self.messages.names.get(FIRST_MESSAGE)?;
+        let mut buffer = [0; limits::DEPTH];
         let stated = framed
             .message(&mut buffer)
             .ok()

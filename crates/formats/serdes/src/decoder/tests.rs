@@ -229,10 +229,8 @@ fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
 
 #[test]
 fn a_first_message_reads_the_same_with_and_without_its_path() {
-    let (decoder, codec) = (
-        local_decoder(NESTED),
-        schema(NESTED).codec(&CodecOptions::default()).unwrap(),
-    );
+    let decoder = local_decoder(NESTED);
+    let codec = schema(NESTED).codec(&CodecOptions::default()).unwrap();
     proptest!(|(a in any::<i32>(), s in "[a-z\0\u{2}]{0,12}")| {
         let mut data = Vec::new();
         codec.encode(&serde_json::json!({"a": a, "s": s}).to_string(), &mut data).unwrap();

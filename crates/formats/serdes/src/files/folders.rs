@@ -91,7 +91,8 @@ impl ImportFolders {
         reach: SearchDepth,
         mut visit: impl FnMut(PathBuf, &str, SearchDepth, u64),
     ) -> Result<(), String> {
-        let (hasher, mut bytes) = (RandomState::new(), 0);
+        let hasher = RandomState::new();
+        let mut bytes = 0;
         for (path, found_in) in self.list(wanted, reach)? {
             // Skip unreadable or oversized files, since the schema may not need them.
             let Some(size) = fs::metadata(&path)
@@ -125,13 +126,16 @@ impl ImportFolders {
             .iter()
             .map(|root| (root.clone(), SearchDepth::Folders))
             .collect();
-        let (mut files, mut entered, mut listed) = (Vec::new(), HashSet::new(), 0);
+        let mut files = Vec::new();
+        let mut entered = HashSet::new();
+        let mut listed = 0;
         while let Some((folder, found_in)) = waiting.pop_front() {
             if !entered.insert(folder.clone()) {
                 continue;
             }
             let descends = reach == SearchDepth::Subfolders && self.flat.as_ref() != Some(&folder);
-            let (mut here, mut below) = (Vec::new(), Vec::new());
+            let mut here = Vec::new();
+            let mut below = Vec::new();
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 listed += 1;
                 if reach == SearchDepth::Subfolders && listed > MAX_SEARCH_ENTRIES {
@@ -139,7 +143,8 @@ impl ImportFolders {
                         "the folders to search have more than {MAX_SEARCH_ENTRIES} entries"
                     ));
                 }
-                let (path, name) = (entry.path(), entry.file_name());
+                let path = entry.path();
+                let name = entry.file_name();
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     here.extend(
                         Some(path)

@@ -249,7 +249,8 @@ impl Loader {
         uri: &str,
         referrer: &Path,
     ) -> Result<(String, PathBuf), String> {
-        let (folders, as_written) = (&self.folders, |path: PathBuf| (link.written.clone(), path));
+        let folders = &self.folders;
+        let as_written = |path: PathBuf| (link.written.clone(), path);
         let found = match self.schema_type {
             SchemaType::Avro => self.avro_files.find(folders, &link.written, &self.files)?,
             SchemaType::Json => self

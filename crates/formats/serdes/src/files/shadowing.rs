@@ -71,7 +71,8 @@ impl<'a> ShadowingCheck<'a> {
 
     /// Returns a file that would be shadowed if the schema were registered with these references.
     fn shadowed_file(&mut self, needs: &[UnversionedRef]) -> Result<Option<&'a Path>, String> {
-        let (top, documents) = (self.top, self.documents);
+        let top = self.top;
+        let documents = self.documents;
         // The root schema is the first entry. As in a registry, names take precedence over `$id`s.
         let mut entries = vec![(String::new(), top)];
         let mut by_uri: HashMap<String, usize> = top.ids.iter().map(|id| (id.clone(), 0)).collect();
@@ -87,7 +88,8 @@ impl<'a> ShadowingCheck<'a> {
                 by_uri.entry(self.resolve(base, id)?).or_insert(entry);
             }
         }
-        let (mut waiting, mut seen) = (vec![0], HashSet::from([0]));
+        let mut waiting = vec![0];
+        let mut seen = HashSet::from([0]);
         while let Some(entry) = waiting.pop() {
             let (base, document) = &entries[entry];
             for (link, import) in &document.targets {
@@ -109,7 +111,8 @@ impl<'a> ShadowingCheck<'a> {
 
     /// Returns one reference per root-relative name of every reachable file.
     fn references_from_root(&mut self) -> Result<Vec<UnversionedRef>, String> {
-        let (top, documents) = (self.top, self.documents);
+        let top = self.top;
+        let documents = self.documents;
         let mut waiting = Vec::new();
         for (link, import) in &top.targets {
             let name = if self.resolve(&top.id, &link.written)? == link.uri {
@@ -119,7 +122,8 @@ impl<'a> ShadowingCheck<'a> {
             };
             waiting.push((name.clone(), *import));
         }
-        let (mut all, mut seen) = (Vec::new(), HashSet::new());
+        let mut all = Vec::new();
+        let mut seen = HashSet::new();
         while let Some((name, import)) = waiting.pop() {
             if !seen.insert(name.clone()) {
                 continue;
@@ -143,7 +147,9 @@ impl<'a> ShadowingCheck<'a> {
 
     /// Returns the names in `needs` that an import also uses for a different file.
     fn shadowed_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
-        let (top, imports, documents) = (self.top, self.imports, self.documents);
+        let top = self.top;
+        let imports = self.imports;
+        let documents = self.documents;
         let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();
         for inner in needs
             .iter()

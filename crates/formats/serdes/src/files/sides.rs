@@ -37,7 +37,8 @@ impl Side {
                 &parent_folder(&other.path)?,
             ));
         }
-        let (mut roots, mut foreign) = (Vec::new(), Vec::new());
+        let mut roots = Vec::new();
+        let mut foreign = Vec::new();
         for include in includes {
             let include = canonicalize_folder(include)?;
             let counterparts: Vec<PathBuf> = all_trees

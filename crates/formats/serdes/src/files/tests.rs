@@ -544,7 +544,8 @@ const LAYOUT: [&str; 7] = [
 
 /// Returns a tree in which each schema requires its own file name, and the only valid record.
 fn linked_schema_tree(edges: &[bool], has_ids: bool) -> (TempTree, Value) {
-    let (mut files, mut records) = (Vec::new(), vec![Value::Null; LAYOUT.len()]);
+    let mut files = Vec::new();
+    let mut records = vec![Value::Null; LAYOUT.len()];
     for (from, name) in LAYOUT.iter().enumerate().rev() {
         let mut schema = json!({"properties": {"name": {"const": name}}});
         if has_ids {

@@ -15,15 +15,14 @@ pub(super) fn common_ids(
     checks_keys: bool,
     checks_values: bool,
 ) -> Option<[Option<SchemaId>; 2]> {
-    let (mut of_keys, mut of_values) = (None, None);
+    let mut of_keys = None;
+    let mut of_values = None;
     while !records.is_empty() {
         let (_attributes, mut record) = read_nullable_bytes(&mut records)??.split_first()?;
         let _timestamp_delta = read_zigzag_varint(&mut record)?;
         let _offset_delta = read_zigzag_varint(&mut record)?;
-        let (key, value) = (
-            read_nullable_bytes(&mut record)?,
-            read_nullable_bytes(&mut record)?,
-        );
+        let key = read_nullable_bytes(&mut record)?;
+        let value = read_nullable_bytes(&mut record)?;
         if (checks_keys && !has_same_prefix(key, &mut of_keys))
             || (checks_values && !has_same_prefix(value, &mut of_values))
         {

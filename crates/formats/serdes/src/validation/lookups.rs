@@ -227,11 +227,9 @@ impl TopicLookups {
         arrived: Instant,
     ) -> Option<BoxedFuture<'static, ()>> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
-        let (topic, mut outage, (done, ended)) = (
-            Arc::clone(self),
-            self.lookups.outage.subscribe(),
-            oneshot::channel(),
-        );
+        let topic = Arc::clone(self);
+        let mut outage = self.lookups.outage.subscribe();
+        let (done, ended) = oneshot::channel();
         tokio::spawn(async move {
             if let Ok(_turn) = timeout(QUEUE_TIMEOUT, topic.turn.lock()).await {
                 topic.look_up_serially(&ids, arrived, done).await;
@@ -253,7 +251,8 @@ impl TopicLookups {
         arrived: Instant,
         done: oneshot::Sender<()>,
     ) {
-        let (mut done, mut refusals) = (Some(done), 0);
+        let mut done = Some(done);
+        let mut refusals = 0;
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
             // Skip the id if a lookup for another batch resolved it in the meantime.
@@ -288,7 +287,8 @@ impl TopicLookups {
 
     /// Queries the registry and caches the result. Returns `false` if the query failed.
     async fn answer(&self, (part, id): PartSchemaId, asked: Instant) -> bool {
-        let (lookups, key) = (&self.lookups, (self.number, (part, id)));
+        let lookups = &self.lookups;
+        let key = (self.number, (part, id));
         let Some(rule) = self.rules[part as usize] else {
             return true;
         };

@@ -208,7 +208,9 @@ impl Findings<'_> {
         let Some((schema_type, codec)) = &accepted.permit.codec else {
             return Ok(());
         };
-        let (id, mut path, mut data) = (framed.id, &[][..], framed.data());
+        let id = framed.id;
+        let mut path = &[][..];
+        let mut data = framed.data();
         if *schema_type == SchemaType::Protobuf {
             match framed.message(&mut self.path) {
                 Ok(message) => (path, data) = message,

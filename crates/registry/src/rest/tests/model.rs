@@ -44,10 +44,12 @@ fn no_id_is_given_twice_or_lost_in_random_histories() {
 async fn run_random_history(seed: u64) {
     let mut random = Random::new(seed);
     let mut registry = Registry::start(Topic::from_records(&[]));
-    let (mut ever, mut before) = (BTreeMap::new(), BTreeMap::new());
+    let mut ever = BTreeMap::new();
+    let mut before = BTreeMap::new();
     for step in 0..150 {
         let subject = SUBJECTS[random.below(4) as usize];
-        let (schema, version) = (numbered_schema(random.below(6)), 1 + random.below(4));
+        let schema = numbered_schema(random.below(6));
+        let version = 1 + random.below(4);
         let request = match random.below(12) {
             0..4 => format!("POST /subjects/{subject}/versions {{\"schema\":{schema}}}"),
             4 | 5 => format!("DELETE /subjects/{subject}"),

@@ -50,7 +50,8 @@ async fn latest_tags(registry: &Registry) -> Value {
 #[tokio::test]
 async fn an_edit_registers_a_copy_of_a_version() {
     let registry = start().await;
-    let (a, b) = (field("R.a", &["PII", "OLD"]), field("R.b", &["KEY"]));
+    let a = field("R.a", &["PII", "OLD"]);
+    let b = field("R.b", &["KEY"]);
     let answer = edit(
         &registry,
         "latest",
@@ -252,10 +253,8 @@ async fn every_format_is_edited_in_a_context() {
         ("PROTOBUF", "message M { optional int32 a = 1; }", "M.a"),
         ("JSON", r#"{"properties":{"a":{}}}"#, "object.a"),
     ] {
-        let (subject, tags) = (
-            format!("/contexts/c/subjects/{schema_type}"),
-            json!([field(path, &["PII"])]),
-        );
+        let subject = format!("/contexts/c/subjects/{schema_type}");
+        let tags = json!([field(path, &["PII"])]);
         registry
             .ask(&format!(
                 "POST {subject}/versions {}",

@@ -33,15 +33,17 @@ impl Authentication {
         configs: Arc<DynamicConfig>,
         clock: Arc<dyn Clock>,
     ) {
-        let (mut logged, mut config) = (BTreeSet::new(), configs.current());
+        let mut logged = BTreeSet::new();
+        let mut config = configs.current();
         loop {
             let earlier = std::mem::replace(&mut config, configs.current());
             advice::restart_warnings(&earlier, &config)
                 .iter()
                 .for_each(|warning| warn!("{warning}"));
             if !self.secured_listeners().is_empty() || !self.outgoing.with_tls().is_empty() {
-                let (this, config, now_ms) =
-                    (Arc::clone(&self), Arc::clone(&config), clock.now_ms());
+                let this = Arc::clone(&self);
+                let config = Arc::clone(&config);
+                let now_ms = clock.now_ms();
                 let warnings = tokio::task::spawn_blocking(move || this.reload(&config, now_ms))
                     .await
                     .unwrap_or_default();

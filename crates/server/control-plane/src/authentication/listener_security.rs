@@ -58,7 +58,8 @@ impl ListenerSecurity {
         endpoint: &Endpoint,
         config: &BrokerConfig,
     ) -> Result<ListenerSecurity, SettingError> {
-        let (listener, protocol) = (endpoint.listener.clone(), endpoint.security_protocol);
+        let listener = endpoint.listener.clone();
+        let protocol = endpoint.security_protocol;
         let settings = config.settings().of_listener(&listener);
         check_principal_builder(&settings)?;
         let tls = protocol

@@ -108,7 +108,8 @@ impl Authentication {
         store: &UserStore,
         image: Arc<MetadataImage>,
     ) -> Vec<String> {
-        let (users, mut outdated) = (self.users(image), Vec::new());
+        let users = self.users(image);
+        let mut outdated = Vec::new();
         for (user, password) in &store.passwords {
             match (
                 store.is_imported(&users, user, password.expose()),

@@ -78,7 +78,8 @@ fn encode_tagged_field<T>(
     value: Option<&T>,
     write: fn(&T, &mut Writer) -> Result<(), EncodeError>,
 ) -> TaggedFields {
-    let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
+    let mut writer = Writer::new();
+    let mut fields = TaggedFields::default();
     let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
     fields.push(TaggedField {
         tag: POLL_TAG,
@@ -174,13 +175,12 @@ impl BrokerCommand {
                 from.string(true, "path")?,
             ))
         };
-        let (number, deletes_strays, directories) = (
-            from.i64()?,
-            from.bool()?,
-            from.array(true, "directories", directory)?,
-        );
+        let number = from.i64()?;
+        let deletes_strays = from.bool()?;
+        let directories = from.array(true, "directories", directory)?;
         // Older controllers omit both fields, and allow deletion without `balancer.delete.strays`.
-        let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
+        let metadata_offset = from.i64().unwrap_or(-1);
+        let stored = from.i32().ok();
         Ok(BrokerCommand {
             number,
             deletes_strays: stored.filter(|_| deletes_strays),
@@ -302,10 +302,8 @@ mod tests {
             Poll::from_request(&request).and_then(|poll| poll.report),
             Some(report)
         );
-        let (bytes, mut random) = (
-            &request.unknown_tagged_fields.as_slice()[0].data,
-            Random::new(1),
-        );
+        let bytes = &request.unknown_tagged_fields.as_slice()[0].data;
+        let mut random = Random::new(1);
         for end in 0..bytes.len() {
             assert!(
                 BrokerReport::read(&mut Reader::new(bytes.slice(..end))).is_err(),

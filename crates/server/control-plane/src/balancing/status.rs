@@ -227,14 +227,12 @@ impl BalancerStatus {
                 it.cause.controller_advice(),
             )
         } else if let Some((loss, at_ms)) = next_timer {
-            let (verb, left) = (
-                if rules.allows_moves() {
-                    "replaces"
-                } else {
-                    "only advises, and plans for"
-                },
-                Duration::from_millis(at_ms - now_ms),
-            );
+            let verb = if rules.allows_moves() {
+                "replaces"
+            } else {
+                "only advises, and plans for"
+            };
+            let left = Duration::from_millis(at_ms - now_ms);
             (
                 "waiting",
                 format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)),
@@ -268,8 +266,9 @@ impl BalancerStatus {
 
 fn started_move_json(it: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
     let mut fields = move_to_json(&it.one);
-    (fields["state"], fields["copiedBytes"], fields["elapsedMs"]) =
-        (state.into(), it.copied.into(), elapsed_ms.into());
+    fields["state"] = state.into();
+    fields["copiedBytes"] = it.copied.into();
+    fields["elapsedMs"] = elapsed_ms.into();
     fields["problem"] = it.problem.clone().into();
     fields
 }

@@ -532,7 +532,8 @@ impl DynamicConfig {
     fn validate_change(&self, new: &BrokerConfig) -> Result<(), ConfigError> {
         let current = self.current();
         for name in THREAD_COUNTS {
-            let (old, new) = (current.long(name), new.long(name));
+            let old = current.long(name);
+            let new = new.long(name);
             let count = format!("Dynamic thread count update validation failed for {name}={new}");
             if new < old / 2 {
                 return Err(reconfiguration_error(&format!(
@@ -545,7 +546,8 @@ impl DynamicConfig {
                 )));
             }
         }
-        let (old, new_threads) = (current.log_cleaner_threads, new.log_cleaner_threads);
+        let old = current.log_cleaner_threads;
+        let new_threads = new.log_cleaner_threads;
         if new_threads < 1 {
             return Err(reconfiguration_error(
                 "Log cleaner threads should be at least 1",
@@ -621,7 +623,8 @@ impl DynamicConfig {
         } else {
             &[]
         };
-        let (advertised, listeners) = (names(advertised), names(&new.listeners));
+        let advertised = names(advertised);
+        let listeners = names(&new.listeners);
         if !advertised
             .iter()
             .all(|listener| listeners.contains(listener))

@@ -14,10 +14,8 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         ] {
             check_within_bounds(values, kind, setting)?;
         }
-        let (heartbeat, session) = (
-            format!("group.{kind}.heartbeat.interval.ms"),
-            format!("group.{kind}.session.timeout.ms"),
-        );
+        let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
+        let session = format!("group.{kind}.session.timeout.ms");
         if get_long(values, &heartbeat) >= get_long(values, &session) {
             return Err(ConfigError::Config(format!(
                 "{heartbeat} must be less than {session}"
@@ -78,10 +76,8 @@ fn check_within_bounds(
     kind: &str,
     setting: &str,
 ) -> Result<(), ConfigError> {
-    let (min, max) = (
-        format!("group.{kind}.min.{setting}"),
-        format!("group.{kind}.max.{setting}"),
-    );
+    let min = format!("group.{kind}.min.{setting}");
+    let max = format!("group.{kind}.max.{setting}");
     let own = format!("group.{kind}.{setting}");
     check_not_below(values, &max, &min)?;
     check_not_below(values, &own, &min)?;

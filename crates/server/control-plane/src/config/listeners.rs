@@ -46,7 +46,8 @@ pub(super) fn security_protocols(
                  and a protocol"
             ))
         })?;
-        let (listener, protocol) = (listener.trim(), protocol.trim());
+        let listener = listener.trim();
+        let protocol = protocol.trim();
         let protocol = SecurityProtocol::from_name(protocol).ok_or_else(|| {
             ConfigError::Config(format!(
                 "Invalid security protocol `{protocol}` defined in {NAME}"

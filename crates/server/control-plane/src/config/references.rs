@@ -67,7 +67,8 @@ pub(super) fn check_request(
     stored: &Properties,
     node: &BrokerConfig,
 ) -> Result<(), ConfigError> {
-    let (own, named) = (providers_of(&node.originals), providers_of(configs));
+    let own = providers_of(&node.originals);
+    let named = providers_of(configs);
     if named != providers_of(stored) {
         look_up("", "", &named)?;
     }
@@ -118,7 +119,8 @@ pub fn check_numeric_reference(
 
 /// Returns the references that may yield renewed certificates, after applying `layers`.
 pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig) -> Properties {
-    let (mut all, mut providers) = (node.references.clone(), providers_of(&node.references));
+    let mut all = node.references.clone();
+    let mut providers = providers_of(&node.references);
     for (at, layer) in layers.iter().enumerate() {
         let named = providers_of(layer);
         for (key, text) in layer
@@ -129,7 +131,8 @@ pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig
             for (name, provider) in &named {
                 // Use an alias, because different layers may give different providers the same
                 // name.
-                let (start, alias) = (format!("${{{name}:"), format!("dynamic{at}-{name}"));
+                let start = format!("${{{name}:");
+                let alias = format!("dynamic{at}-{name}");
                 if text.contains(&start) {
                     text = text.replace(&start, &format!("${{{alias}:"));
                     providers.insert(alias, provider.clone());

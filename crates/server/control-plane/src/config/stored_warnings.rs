@@ -97,7 +97,8 @@ impl LoggedWarnings {
         };
         let Some(said) = said else { return };
         if self.ignored.lock().insert(name.to_owned()) {
-            let (kind, resource) = (resource.type_.name(), &resource.name);
+            let kind = resource.type_.name();
+            let resource = &resource.name;
             tracing::warn!(kind, resource, "{said}");
         }
     }

@@ -42,10 +42,8 @@ impl TieringConfig {
                  which uses a topic"
             ));
         }
-        let (class, prefix) = (
-            text("remote.log.storage.manager.class.name"),
-            text("remote.log.storage.manager.impl.prefix"),
-        );
+        let class = text("remote.log.storage.manager.class.name");
+        let prefix = text("remote.log.storage.manager.impl.prefix");
         let of_store = configs_with_prefix(config.originals(), prefix);
         if class.is_empty() && of_store.is_empty() {
             return Err(format!(

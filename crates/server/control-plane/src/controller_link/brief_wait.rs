@@ -37,7 +37,8 @@ impl WaitCircuitBreaker {
     /// Waits for `done` unless the breaker is open. The work must run in another task.
     pub(super) async fn wait(&self, is_away: impl Fn() -> bool, done: impl Future<Output = ()>) {
         let last_timeout = || self.last_timeout.lock();
-        let (begun, mut done) = (Instant::now(), std::pin::pin!(done));
+        let begun = Instant::now();
+        let mut done = std::pin::pin!(done);
         while !is_away() && last_timeout().is_none_or(|at| at.elapsed() >= COOLDOWN) {
             if timeout(CHECK_INTERVAL, &mut done).await.is_ok() {
                 return;

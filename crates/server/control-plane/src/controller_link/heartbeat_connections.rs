@@ -80,7 +80,9 @@ mod tests {
     #[tokio::test]
     async fn a_broker_is_connected_until_its_last_connection_ends() {
         let connections = HeartbeatConnections::default();
-        let (old, new, other) = (Arc::default(), Arc::default(), Arc::default());
+        let old = Arc::default();
+        let new = Arc::default();
+        let other = Arc::default();
         connections.record_heartbeat(1, &old);
         connections.record_heartbeat(1, &new);
         connections.closed(&old);

@@ -249,7 +249,8 @@ mod tests {
                 security_protocol: 0,
             }]
         };
-        let (own, other) = (Uuid::from_u128(1_000), Uuid::from_u128(2_000));
+        let own = Uuid::from_u128(1_000);
+        let other = Uuid::from_u128(2_000);
         for (host, directory, registers) in [
             ("old", own, true),
             ("new", own, false),

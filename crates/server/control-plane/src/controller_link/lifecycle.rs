@@ -201,7 +201,8 @@ struct LifecycleTask {
 impl LifecycleTask {
     async fn run(mut self) {
         let mut started = Instant::now();
-        let (mut images, mut leader) = (self.metadata.subscribe(), self.controller.leader());
+        let mut images = self.metadata.subscribe();
+        let mut leader = self.controller.leader();
         let mut refusal = None;
         loop {
             let image = Arc::clone(&images.borrow_and_update());

@@ -33,7 +33,8 @@ struct Node {
 }
 
 fn node(leader: &QuorumLeader) -> Node {
-    let (leader, published) = (watch::Sender::new(leader.clone()), watch::Sender::new(0));
+    let leader = watch::Sender::new(leader.clone());
+    let published = watch::Sender::new(0);
     Node {
         controller: ControllerHandle::with_remote_controller(
             1,
@@ -309,7 +310,8 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
     let log = Arc::new(Mutex::new(Vec::new()));
     let registrations = Arc::new(AtomicUsize::new(0));
     let write = {
-        let (metadata, offset) = (Arc::clone(&metadata), Arc::new(Mutex::new(0_i64)));
+        let metadata = Arc::clone(&metadata);
+        let offset = Arc::new(Mutex::new(0_i64));
         move |record: MetadataRecord| {
             let mut offset = offset.lock();
             *offset += 1;
@@ -326,7 +328,8 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
         }
     };
     let mock = {
-        let (write, log) = (write.clone(), Arc::clone(&log));
+        let write = write.clone();
+        let log = Arc::clone(&log);
         Mock::start(2, move |asked: &mut MockRequest| {
             asked.on(|request: BrokerRegistrationRequest| {
                 if registrations.fetch_add(1, Ordering::SeqCst) == 0 {
@@ -412,7 +415,8 @@ fn lifecycle_options() -> LifecycleOptions {
 
 #[tokio::test]
 async fn a_broker_that_waits_for_its_quorum_gives_up_only_when_it_is_refused() {
-    let (unanswered, refused) = (ErrorCode::RequestTimedOut, ErrorCode::InconsistentClusterId);
+    let unanswered = ErrorCode::RequestTimedOut;
+    let refused = ErrorCode::InconsistentClusterId;
     for (waits_for_quorum, expected) in [(false, unanswered), (true, refused)] {
         let registrations = Arc::new(AtomicUsize::new(0));
         let mock = Mock::start(2, move |asked: &mut MockRequest| {

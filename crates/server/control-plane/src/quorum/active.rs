@@ -337,8 +337,9 @@ impl ActiveController {
         if records.is_empty() {
             return Ok(());
         }
-        let (base_offset, epoch, timestamp_ms) =
-            (log.end_offset(), self.epoch, self.clock.now_ms());
+        let base_offset = log.end_offset();
+        let epoch = self.epoch;
+        let timestamp_ms = self.clock.now_ms();
         let values: Result<Vec<_>, _> = records.iter().map(VersionedRecord::to_value).collect();
         let batch = data_batch(
             base_offset,

@@ -85,9 +85,8 @@ mod tests {
     #[test]
     fn a_torn_write_never_reads_as_a_higher_offset() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let (path, read) = (dir.path().join(COMMITTED_OFFSET), || {
-            CommittedOffset::read(dir.path()).expect("read")
-        });
+        let path = dir.path().join(COMMITTED_OFFSET);
+        let read = || CommittedOffset::read(dir.path()).expect("read");
         let [old, new] = [999, 1000].map(|offset| {
             read().raise(offset).expect("written");
             assert_eq!(read().get(), offset);

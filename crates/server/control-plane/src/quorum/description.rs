@@ -47,7 +47,8 @@ impl QuorumDescription {
         clock: &dyn Clock,
         commit_times: Observations,
     ) -> QuorumDescription {
-        let (now_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
+        let now_ms = clock.now_ms();
+        let monotonic_ms = clock.monotonic_ms();
         let log_end_offset = engine.log_end().end_offset;
         let describe = |key: ReplicaKey, progress: Progress| {
             // The leader never lags behind itself.

@@ -57,7 +57,8 @@ impl QuorumEventLog {
         if let Some(id) = leader_id
             && self.leader != Some((id, epoch))
         {
-            (self.leader, self.ending) = (Some((id, epoch)), None);
+            self.leader = Some((id, epoch));
+            self.ending = None;
             if !engine.is_leader() {
                 tracing::info!(
                     epoch,

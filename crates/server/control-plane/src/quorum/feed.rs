@@ -147,10 +147,8 @@ impl MetadataFeed {
             .into_iter()
             .for_each(WaitingResponse::send);
         if let Some(epoch) = committed.awaited_in {
-            let (image, in_transaction) = (
-                Arc::clone(self.metadata.loader.image()),
-                self.metadata.loader.in_transaction(),
-            );
+            let image = Arc::clone(self.metadata.loader.image());
+            let in_transaction = self.metadata.loader.in_transaction();
             self.send_to_quorum(RaftMessage::ImagePublished {
                 epoch,
                 image,

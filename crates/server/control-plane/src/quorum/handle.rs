@@ -122,7 +122,8 @@ impl ControllerHandle {
         response_limit: Duration,
     ) -> ControllerHandle {
         let mut handle = self.clone();
-        (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
+        handle.link.time_limit = time_limit;
+        handle.link.response_limit = response_limit;
         handle
     }
 
@@ -146,7 +147,8 @@ impl ControllerHandle {
         );
         let awaits_publication = self.link.may_forward() && !is_urgent;
         let requester = self.link.client.as_ref().map(|client| {
-            let (principal, address) = (client.principal.to_string(), client.client_address.ip());
+            let principal = client.principal.to_string();
+            let address = client.client_address.ip();
             format!("{principal:.300} from {}", address.to_canonical())
         });
         let submitted = SubmittedOperation {

@@ -61,7 +61,8 @@ impl MetricsRecorder {
 
     pub(super) fn sample_engine(&self, engine: &Engine) {
         let mut state = self.state();
-        let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
+        let end_offset = engine.log_end().end_offset;
+        let high_watermark = engine.high_watermark();
         let grown = state
             .end_offset
             .replace(end_offset)

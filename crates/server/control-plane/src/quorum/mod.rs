@@ -436,8 +436,8 @@ impl Quorum {
             fetch_timeout_ms: options.timeouts.fetch_timeout_ms,
             election_backoff_max_ms: options.timeouts.election_backoff_max_ms,
         };
-        let (now_ms, engine_random) =
-            (options.clock.monotonic_ms(), Random::new(random.next_u64()));
+        let now_ms = options.clock.monotonic_ms();
+        let engine_random = Random::new(random.next_u64());
         let mut engine = Engine::new(
             raft,
             quorum_state,

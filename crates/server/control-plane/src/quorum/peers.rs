@@ -287,7 +287,8 @@ async fn run_delivery_loop(
 impl PeerChannel {
     /// Sends an election request and forwards the response. Returns false if none arrived.
     async fn notify(&self, to: ReplicaKey, address: &Address, notice: &ElectionRequest) -> bool {
-        let (host, port) = (address.0.as_str(), address.1);
+        let host = address.0.as_str();
+        let port = address.1;
         let answered = match notice {
             ElectionRequest::Vote(asked) => self.ask_for_vote(to, (host, port), asked).await,
             ElectionRequest::Leading { epoch } => {

@@ -90,20 +90,20 @@ pub(super) fn read(
             .map_or(snapshot.end_offset, |(base_offset, _)| *base_offset),
         snapshot,
     );
-    let (mut size_bytes, mut is_stale) = (0, false);
+    let mut size_bytes = 0;
+    let mut is_stale = false;
     for (index, (base_offset, path)) in segments.iter().enumerate() {
         if *base_offset != run.end_offset {
             if *base_offset > snapshot.end_offset || size_bytes > 0 {
                 break;
             }
             // The gap is harmless, because the snapshot covers everything before this segment.
-            (run, is_stale) = (
-                ContiguousSegments::new(index, *base_offset, snapshot),
-                false,
-            );
+            run = ContiguousSegments::new(index, *base_offset, snapshot);
+            is_stale = false;
         }
         let file = LogFile::open(path)?;
-        let (mut batches, mut length) = (file.batches(0, file.size_bytes()), 0);
+        let mut batches = file.batches(0, file.size_bytes());
+        let mut length = 0;
         loop {
             let found = match batches.next_batch() {
                 Ok(Some(found))
@@ -116,10 +116,8 @@ pub(super) fn read(
                 // Recovery truncates the segment here.
                 _ => break,
             };
-            let (epoch, end_offset) = (
-                found.header.partition_leader_epoch,
-                found.header.last_offset() + 1,
-            );
+            let epoch = found.header.partition_leader_epoch;
+            let end_offset = found.header.last_offset() + 1;
             if end_offset == snapshot.end_offset {
                 run.continues = epoch == snapshot.epoch;
             } else if end_offset > snapshot.end_offset {
@@ -135,7 +133,8 @@ pub(super) fn read(
                     read_batches(&bytes).try_for_each(|batch| load(batch?))?;
                 }
             }
-            (run.end_offset, length) = (end_offset, batches.position());
+            run.end_offset = end_offset;
+            length = batches.position();
         }
         run.lengths
             .push((length < file.size_bytes()).then_some(length));

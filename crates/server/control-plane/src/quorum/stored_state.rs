@@ -74,7 +74,8 @@ impl StoredQuorum {
         options: &QuorumOptions,
         log_dirs: &[PathBuf],
     ) -> Result<StoredQuorum, QuorumError> {
-        let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
+        let dir = &options.metadata_log_dir;
+        let node_id = options.node_id;
         let meta =
             MetaProperties::read(dir)?.ok_or_else(|| QuorumError::NotFormatted(dir.clone()))?;
         let directory_id = meta.directory_id.unwrap_or(Uuid::ZERO);
@@ -208,7 +209,8 @@ fn configured_voters(
     metadata: &RecoveredMetadata,
     was_voter: bool,
 ) -> Result<Option<VoterSet>, QuorumError> {
-    let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
+    let dir = &options.metadata_log_dir;
+    let node_id = options.node_id;
     if options.joins_others && !options.static_voters.is_empty() {
         if options.static_voters.is_only(ReplicaKey {
             id: node_id,

@@ -101,10 +101,8 @@ impl Node {
             previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
         };
-        let (cache, recorder) = (
-            Arc::new(MetadataCache::new()),
-            Arc::new(RecordingPublisher::default()),
-        );
+        let cache = Arc::new(MetadataCache::new());
+        let recorder = Arc::new(RecordingPublisher::default());
         let publishers: Vec<Arc<dyn Publisher>> = vec![cache.clone(), recorder.clone()];
         Ok(Node {
             handle: quorum.start(Some(broker), publishers)?,
@@ -257,10 +255,8 @@ async fn a_clean_restart_recovers_all_metadata() {
 
     let node = Node::start(dir.path(), 4, SnapshotPolicy::default(), epoch).expect("started again");
     let after = node.cache.image();
-    let (old, new) = (
-        before.topics.topic("kept").expect("a topic"),
-        after.topics.topic("kept").expect("a topic"),
-    );
+    let old = before.topics.topic("kept").expect("a topic");
+    let new = after.topics.topic("kept").expect("a topic");
     assert_eq!(
         (old.id, old.partition_count()),
         (new.id, new.partition_count())

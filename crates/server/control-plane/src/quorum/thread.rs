@@ -201,10 +201,8 @@ impl QuorumThread {
         peers: Option<Peers>,
         thread: Weak<Sender<Message>>,
     ) -> QuorumThread {
-        let (now, kraft_version) = (
-            parts.clock.monotonic_ms(),
-            parts.engine.voters().kraft_version(),
-        );
+        let now = parts.clock.monotonic_ms();
+        let kraft_version = parts.engine.voters().kraft_version();
         let (publishing, published_offset) =
             watch::channel(parts.metadata.loader.image().provenance.offset);
         let feed = MetadataFeed {
@@ -292,10 +290,8 @@ impl QuorumThread {
             });
         };
         // With a single voter, the entire log is committed.
-        let (image, in_transaction) = (
-            Arc::new(feed.metadata.loader.next().clone()),
-            feed.metadata.loader.in_transaction(),
-        );
+        let image = Arc::new(feed.metadata.loader.next().clone());
+        let in_transaction = feed.metadata.loader.in_transaction();
         self.activate(epoch, image, in_transaction)?;
         if let Some(broker) = broker {
             self.register_broker(&broker)?;
@@ -379,10 +375,8 @@ impl QuorumThread {
             return Ok(());
         };
         let (sender, committed) = mpsc::channel();
-        let (failure, runtime) = (
-            self.failure.clone(),
-            tokio::runtime::Handle::try_current().ok(),
-        );
+        let failure = self.failure.clone();
+        let runtime = tokio::runtime::Handle::try_current().ok();
         let run = move || {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());
             if let Err(error) = feed.run(&committed) {
@@ -541,8 +535,8 @@ impl QuorumThread {
                 self.handle(Event::Resign)?;
             }
             if let Some(closing) = &mut self.closing {
-                (closing.unanswered, closing.deadline_ms) =
-                    (Some(unanswered), now + RESIGNATION_TIMEOUT_MS);
+                closing.unanswered = Some(unanswered);
+                closing.deadline_ms = now + RESIGNATION_TIMEOUT_MS;
             }
         }
         let is_over = |closing: &mut ShutdownState| {
@@ -634,7 +628,8 @@ impl QuorumThread {
         let state = self.unwritten_state.take();
         if state.is_some() || !self.engine.is_flushed() {
             let state = state.map(|state| self.format_quorum_state(&state));
-            let (log, path) = (&mut self.log, &self.dir.join(QUORUM_STATE));
+            let log = &mut self.log;
+            let path = &self.dir.join(QUORUM_STATE);
             let persist = || {
                 std::thread::scope(|scope| {
                     let persisted = state.map(|text| {

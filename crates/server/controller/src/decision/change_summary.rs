@@ -134,7 +134,8 @@ impl ChangeSummary {
         for record in records {
             if let MetadataRecord::Topic(topic) = &record.record {
                 let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
-                let (name, count) = (&topic.name, format_partition_count(count));
+                let name = &topic.name;
+                let count = format_partition_count(count);
                 change_kinds.add(
                     ChangeKind::CreatedTopic,
                     format_args!("{name} with {count} and replication factor {replicas}"),
@@ -165,7 +166,8 @@ impl ChangeSummary {
     pub(super) fn text(&self) -> String {
         let mut clauses = Vec::new();
         for (&change_kind, ChangeTally { count, examples }) in &self.tallies {
-            let (words, mut named) = (WORDS[change_kind as usize], examples.join(", "));
+            let words = WORDS[change_kind as usize];
+            let mut named = examples.join(", ");
             if *count > examples.len() {
                 named = format!("{named} and {} more", count - examples.len());
             }
@@ -239,11 +241,9 @@ impl ChangeSummary {
                 );
             }
             MetadataRecord::FeatureLevel(feature) => {
-                let (name, before, after) = (
-                    &feature.name,
-                    image.features.level(&feature.name),
-                    feature.feature_level,
-                );
+                let name = &feature.name;
+                let before = image.features.level(&feature.name);
+                let after = feature.feature_level;
                 if before != after {
                     self.add(
                         ChangeKind::ChangedFeature,
@@ -378,7 +378,8 @@ impl ChangeSummary {
     }
 
     fn change_config(&mut self, change: &ConfigRecord) {
-        let (name, resource) = (change.name.as_str(), change.resource_name.as_str());
+        let name = change.name.as_str();
+        let resource = change.resource_name.as_str();
         let (kind, definition) = match ConfigResourceType::from_code(change.resource_type) {
             Some(ConfigResourceType::Topic) => ("topic ", config::topic().get(name)),
             Some(ConfigResourceType::Group) => ("group ", config::group().get(name)),
@@ -420,7 +421,8 @@ impl ChangeSummary {
                 part.entity_name.as_deref().unwrap_or("<default>")
             )
         });
-        let (key, entity) = (&change.key, parts.collect::<Vec<_>>().join(" "));
+        let key = &change.key;
+        let entity = parts.collect::<Vec<_>>().join(" ");
         if change.remove {
             self.add(ChangeKind::RemovedQuota, format_args!("{key} of {entity}"));
         } else {
@@ -438,14 +440,10 @@ impl ChangeSummary {
         texts: [&String; 3],
     ) {
         let [principal, host, name] = texts.map(|text| text.escape_debug());
-        let (permission, operation) = (
-            AclPermissionType::from_code(permission),
-            AclOperation::from_code(operation),
-        );
-        let (type_, pattern) = (
-            ResourceType::from_code(type_),
-            PatternType::from_code(pattern),
-        );
+        let permission = AclPermissionType::from_code(permission);
+        let operation = AclOperation::from_code(operation);
+        let type_ = ResourceType::from_code(type_);
+        let pattern = PatternType::from_code(pattern);
         self.add(
             change_kind,
             format_args!(
@@ -474,7 +472,9 @@ impl ChangeSummary {
         let Some(topic) = image.topics.topic_by_id(change.topic_id) else {
             return;
         };
-        let (name, index, leader) = (&topic.name, change.partition_id, change.leader);
+        let name = &topic.name;
+        let index = change.partition_id;
+        let leader = change.leader;
         let Some(before) = topic.partition(index) else {
             return;
         };

@@ -36,7 +36,8 @@ impl Cluster {
     }
 
     fn store(&mut self, resource: &ConfigResource, name: &str, value: &str) {
-        let (resource_type, resource_name) = (resource.type_.code(), resource.name.clone());
+        let resource_type = resource.type_.code();
+        let resource_name = resource.name.clone();
         let record = ConfigRecord {
             resource_type,
             resource_name,
@@ -147,7 +148,8 @@ fn a_cancellation_never_elects_an_unclean_leader() {
 
 #[test]
 fn operator_throttles_set_after_planning_are_kept() {
-    let (mut cluster, topic) = (Cluster::with_partition(), ConfigResource::topic("t"));
+    let mut cluster = Cluster::with_partition();
+    let topic = ConfigResource::topic("t");
     cluster.store(&topic, FOLLOWER.replicas, "0:9,0000:5,000:2");
     cluster.store(&topic, LEADER.replicas, "*");
     for (id, rate) in [(1, "7"), (2, "7"), (3, "0007")] {
@@ -203,7 +205,8 @@ fn a_cancellation_restores_the_order_and_a_lost_replica_need_not_be_registered()
 
 #[test]
 fn a_topic_with_an_invalid_config_is_still_throttled() {
-    let (mut cluster, topic) = (Cluster::with_partition(), ConfigResource::topic("t"));
+    let mut cluster = Cluster::with_partition();
+    let topic = ConfigResource::topic("t");
     cluster.store(&topic, "retention.ms", "soon");
     let lists = [(
         ("t".to_owned(), FOLLOWER.replicas),

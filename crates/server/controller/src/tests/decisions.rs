@@ -58,10 +58,8 @@ impl LoggedCluster {
     }
 
     fn heartbeat(&mut self, broker_id: i32, request: BrokerHeartbeatRequest) -> String {
-        let (broker_epoch, current_metadata_offset) = (
-            self.cluster.epoch(broker_id),
-            self.cluster.controller.next_offset(),
-        );
+        let broker_epoch = self.cluster.epoch(broker_id);
+        let current_metadata_offset = self.cluster.controller.next_offset();
         self.decide(
             BrokerHeartbeatRequest {
                 broker_id,
@@ -161,7 +159,8 @@ fn check_broker_failure_logs(log: &mut LoggedCluster) {
 }
 
 fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
-    let (first, second) = (directory(4), directory(44));
+    let first = directory(4);
+    let second = directory(44);
     let joining = BrokerRegistrationRequest {
         log_dirs: vec![first, second],
         ..registration(4, 1, -1)
@@ -286,7 +285,8 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
         "listener.name.ssl.plain.sasl.jaas.config",
         "of.a.plug.in",
     ] {
-        let (resource_name, value) = ("1".to_owned(), Some("hunter2".to_owned()));
+        let resource_name = "1".to_owned();
+        let value = Some("hunter2".to_owned());
         let record = ConfigRecord {
             resource_type: 4,
             resource_name,
@@ -391,7 +391,8 @@ fn check_permission_logs(log: &mut LoggedCluster) {
     };
     log.expect(user, "removed the password of alice for SCRAM-SHA-256");
 
-    let (owner, requester) = ("User:alice".to_owned(), "User:alice".to_owned());
+    let owner = "User:alice".to_owned();
+    let requester = "User:alice".to_owned();
     let token = DelegationTokenRecord {
         token_id: "x".to_owned(),
         owner,

@@ -77,10 +77,8 @@ fn a_handover_step_waits_for_the_previous_one_until_a_timeout() {
 #[test]
 fn a_new_controller_moves_all_remaining_partitions_at_once() {
     let mut cluster = cluster_with_stopping_broker();
-    let (image, next_offset) = (
-        Arc::clone(cluster.controller.image()),
-        cluster.controller.next_offset(),
-    );
+    let image = Arc::clone(cluster.controller.image());
+    let next_offset = cluster.controller.next_offset();
     cluster.controller.load_snapshot(image, next_offset);
     assert_eq!(run_handover_step(&mut cluster), (0, 0));
 }

@@ -60,10 +60,8 @@ impl Cluster {
 
     /// Restarts a broker with `disk`, and a second directory that is never replaced.
     fn restart_on(&mut self, id: i32, disk: Uuid, is_clean: bool) {
-        let (incarnation, previous_epoch) = (
-            self.controller.next_offset() as u64,
-            if is_clean { self.epoch(id) } else { -1 },
-        );
+        let incarnation = self.controller.next_offset() as u64;
+        let previous_epoch = if is_clean { self.epoch(id) } else { -1 };
         let log_dirs = vec![disk, directory(id + 200)];
         let request = BrokerRegistrationRequest {
             log_dirs,

@@ -64,7 +64,8 @@ impl Sim {
         } else {
             usize::MAX
         };
-        let (mut charged, mut is_over_quota) = (0, false);
+        let mut charged = 0;
+        let mut is_over_quota = false;
         let mut quota = |partitions: usize| {
             let allowed = charged + partitions <= limit;
             if allowed {
@@ -126,10 +127,8 @@ impl Sim {
 
     /// Fails over to a new controller, which rebuilds its state from the snapshot and the log.
     fn fail_over(&mut self) {
-        let (image, next_offset) = (
-            Arc::clone(self.cluster.controller.image()),
-            self.cluster.controller.next_offset(),
-        );
+        let image = Arc::clone(self.cluster.controller.image());
+        let next_offset = self.cluster.controller.next_offset();
         self.cluster.controller = controller(self.random.next_u64());
         self.cluster.controller.set_time(self.now_ms);
         self.cluster.controller.load_snapshot(image, next_offset);
@@ -207,7 +206,8 @@ impl Sim {
             _ => {
                 let id = self.pick(&BROKERS);
                 let heartbeat = self.heartbeat(id);
-                let (want_shut_down, want_fence) = (self.random.one_in(6), self.random.one_in(10));
+                let want_shut_down = self.random.one_in(6);
+                let want_fence = self.random.one_in(10);
                 let offline_log_dirs = if self.random.one_in(20) {
                     vec![directory(id)]
                 } else {
@@ -406,7 +406,8 @@ impl Sim {
             entity_name,
             ..Default::default()
         };
-        let (value, remove) = (self.random.below(3) as f64, self.random.one_in(3));
+        let value = self.random.below(3) as f64;
+        let remove = self.random.one_in(3);
         let op = OpData {
             key: key.to_owned(),
             value,
@@ -433,10 +434,8 @@ impl Sim {
         use alter_user_scram_credentials_request::{
             ScramCredentialDeletion, ScramCredentialUpsertion,
         };
-        let (name, mechanism) = (
-            self.pick(&["alice", "bob"]).to_owned(),
-            1 + self.random.below(2) as i8,
-        );
+        let name = self.pick(&["alice", "bob"]).to_owned();
+        let mechanism = 1 + self.random.below(2) as i8;
         if self.random.one_in(3) {
             let deletion = ScramCredentialDeletion {
                 name,
@@ -491,7 +490,8 @@ impl Sim {
     /// Generates an AlterPartition request with a random ISR, sometimes from a non-leader.
     fn alter_partition(&mut self) -> AlterPartitionRequest {
         use alter_partition_request::{BrokerState, PartitionData, TopicData};
-        let (name, partition_index) = (self.pick(&TOPICS), self.random.below(2) as i32);
+        let name = self.pick(&TOPICS);
+        let partition_index = self.random.below(2) as i32;
         let image = Arc::clone(self.cluster.controller.image());
         let topic_id = image
             .topics

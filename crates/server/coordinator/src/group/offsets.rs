@@ -373,10 +373,8 @@ impl GroupShard {
         client: &ClientContext,
         request: &OffsetCommitRequest,
     ) -> Result<CommitPermission, ErrorCode> {
-        let (member_id, instance) = (
-            request.member_id.as_str(),
-            request.group_instance_id.as_deref(),
-        );
+        let member_id = request.member_id.as_str();
+        let instance = request.group_instance_id.as_deref();
         let epoch = request.generation_id_or_member_epoch;
         match self.groups.get(&request.group_id) {
             // Admin clients and standalone consumers send a negative generation. Their commit

@@ -72,7 +72,8 @@ impl Sim {
             })
             .collect();
         let h = Harness::with_config(config);
-        let (acknowledged, sent) = (Acknowledged::default(), BTreeSet::new());
+        let acknowledged = Acknowledged::default();
+        let sent = BTreeSet::new();
         Sim {
             seed,
             random,

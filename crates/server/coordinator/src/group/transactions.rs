@@ -82,10 +82,8 @@ impl GroupShard {
         api_version: i16,
         request: &TxnOffsetCommitRequest,
     ) -> Result<CommitPermission, ErrorCode> {
-        let (member_id, instance) = (
-            request.member_id.as_str(),
-            request.group_instance_id.as_deref(),
-        );
+        let member_id = request.member_id.as_str();
+        let instance = request.group_instance_id.as_deref();
         match self.groups.get(&request.group_id) {
             // The producer is not a member of the group, and its commit creates the group.
             None if request.generation_id < 0 => Ok(CommitPermission::Everything),

@@ -254,11 +254,9 @@ impl<S: Shard> PendingReads<S> {
     }
 
     fn begin_load(&mut self, log: Arc<impl PartitionLoader>) {
-        let (partition, loads, min_offset) = (
-            self.partition,
-            Arc::clone(&self.loads),
-            self.committed_offset,
-        );
+        let partition = self.partition;
+        let loads = Arc::clone(&self.loads);
+        let min_offset = self.committed_offset;
         let mut copy = self.copy.take().unwrap_or_else(|| CommittedCopy {
             shard: self.new_shard(),
             end_offset: 0,

@@ -270,7 +270,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     /// Returns a future for the commit of the oldest uncommitted batch.
     fn commit_wait(&self) -> Option<CommitWait> {
         let end_offset = self.uncommitted.front()?.end_offset;
-        let (log, partition, epoch) = (Arc::clone(&self.log), self.partition, self.since_epoch);
+        let log = Arc::clone(&self.log);
+        let partition = self.partition;
+        let epoch = self.since_epoch;
         Some(Box::pin(async move {
             log.wait_until_committed(partition, epoch, end_offset).await
         }))

@@ -81,7 +81,8 @@ impl PartitionWriter for MemoryLog {
         _since_epoch: i32,
         offset: i64,
     ) -> Result<(), ErrorCode> {
-        let (mut committed, mut deposed) = (self.committed.subscribe(), self.deposed.subscribe());
+        let mut committed = self.committed.subscribe();
+        let mut deposed = self.deposed.subscribe();
         tokio::select! {
             biased;
             _ = deposed.wait_for(|deposed| *deposed) => Err(ErrorCode::NotLeaderOrFollower),

@@ -242,7 +242,8 @@ mod tests {
                     })
                     .collect()
             };
-            let (old, new) = (some(8), some(8));
+            let old = some(8);
+            let new = some(8);
             let start_offset = if seed % 3 == 0 {
                 -1
             } else {

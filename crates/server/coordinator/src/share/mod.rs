@@ -316,8 +316,8 @@ impl ShareShard {
                 .delivery_complete_count
                 .max(stored.delivery_complete_count);
         } else if (0..stored.start_offset).contains(&write.start_offset) {
-            (write.start_offset, write.delivery_complete_count) =
-                (stored.start_offset, stored.delivery_complete_count);
+            write.start_offset = stored.start_offset;
+            write.delivery_complete_count = stored.delivery_complete_count;
         }
         Ok(record_effects(
             self.state_record(now, key, current, write, false),
@@ -513,7 +513,8 @@ impl ShareShard {
                 }
             }
             None => {
-                let (leader_epoch, state_epoch) = (value.leader_epoch.max(0), value.state_epoch);
+                let leader_epoch = value.leader_epoch.max(0);
+                let state_epoch = value.state_epoch;
                 self.states.insert(
                     key,
                     State {
@@ -529,7 +530,8 @@ impl ShareShard {
 
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
-            let (leader_epoch, state_epoch) = (value.leader_epoch, value.state_epoch);
+            let leader_epoch = value.leader_epoch;
+            let state_epoch = value.state_epoch;
             self.states.insert(
                 key,
                 State {

@@ -246,7 +246,8 @@ fn end_with_same_epoch(
 }
 
 fn invalid_state_error(metadata: &TransactionMetadata, request: &EndTransaction) -> ErrorCode {
-    let (transactional_id, state) = (&request.transactional_id, metadata.state.name());
+    let transactional_id = &request.transactional_id;
+    let state = metadata.state.name();
     tracing::warn!(
         transactional_id,
         state,

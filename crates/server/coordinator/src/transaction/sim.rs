@@ -400,10 +400,8 @@ impl Sim {
         match self.random.below(66) {
             0 => self.crash_coordinator(),
             60.. => {
-                let (at, max) = (
-                    partition(self.random.below(PARTITIONS)),
-                    1 + self.random.below(6) as usize,
-                );
+                let at = partition(self.random.below(PARTITIONS));
+                let max = 1 + self.random.below(6) as usize;
                 self.fetch(&at, max);
             }
             1 => self.h.held = Some(self.h.held.take().unwrap_or_default()),
@@ -732,7 +730,8 @@ impl Sim {
         let n = self.random.below(self.writes.len() as u64) as usize;
         let mut write = self.writes.swap_remove(n);
         let producer = &self.producers[write.at];
-        let (version, transactional_id) = (producer.version, producer.transactional_id.clone());
+        let version = producer.version;
+        let transactional_id = producer.transactional_id.clone();
         let log = self
             .logs
             .get_mut(&write.partition)
@@ -1030,7 +1029,9 @@ impl Sim {
 #[test]
 #[ignore = "slow"]
 fn random_histories_hold_every_invariant() {
-    let (mut committed, mut aborted, mut read) = (0, 0, 0);
+    let mut committed = 0;
+    let mut aborted = 0;
+    let mut read = 0;
     let test = "coordinator::transaction::sim::random_histories_hold_every_invariant";
     let is_usual = histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);

@@ -46,15 +46,13 @@ pub(super) fn log_decision(
             references,
             ..
         } = action;
-        let (principal, api, result) = (
-            &ctx.principal,
-            ctx.api.name(),
-            if decision.is_allowed() {
-                "Allowed"
-            } else {
-                "Denied"
-            },
-        );
+        let principal = &ctx.principal;
+        let api = ctx.api.name();
+        let result = if decision.is_allowed() {
+            "Allowed"
+        } else {
+            "Denied"
+        };
         format!(
             "Principal = {principal} is {result} operation = {operation} from host = {host} on \
              resource = {resource_type:?}:LITERAL:{name} for request = {api} with resourceRefCount \

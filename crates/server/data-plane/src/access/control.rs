@@ -133,7 +133,9 @@ impl AccessControl {
             .admit(self.clock.monotonic_ms())
             .is_some()
         {
-            let (api, principal, address) = (ctx.api.name(), &ctx.principal, ctx.client_address);
+            let api = ctx.api.name();
+            let principal = &ctx.principal;
+            let address = ctx.client_address;
             tracing::warn!(
                 "refused {api} of {principal} from {address}, because only super users are served \
                  until the ACLs are loaded; if that is a node of this cluster, add it to \

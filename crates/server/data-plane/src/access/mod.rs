@@ -214,7 +214,8 @@ impl<'a> Access<'a> {
 
     /// Returns a filter for work that outlives the request, or `None` if no topic is hidden.
     pub fn visible_topics(self) -> Option<TopicFilter> {
-        let (control, ctx) = (Arc::clone(self.control?), self.ctx.clone());
+        let control = Arc::clone(self.control?);
+        let ctx = self.ctx.clone();
         Some(Arc::new(move |name| {
             Access::new(Some(&control), &ctx)
                 .without_denial_log()

@@ -225,10 +225,8 @@ mod tests {
                 ..Default::default()
             }
         };
-        let (a, b) = (
-            [ErrorCode::None, ErrorCode::TransactionAbortable],
-            [ErrorCode::ProducerFenced, ErrorCode::None],
-        );
+        let a = [ErrorCode::None, ErrorCode::TransactionAbortable];
+        let b = [ErrorCode::ProducerFenced, ErrorCode::None];
         let response = AddPartitionsToTxnResponse {
             results_by_transaction: vec![result("a", a), result("b", b)],
             ..Default::default()

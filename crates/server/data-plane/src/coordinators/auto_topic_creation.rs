@@ -51,7 +51,8 @@ pub(crate) async fn create_with_configs(
     configs: &[(&str, &str)],
 ) -> Vec<(String, ErrorCode)> {
     let access = client.map(|ctx| broker.access(ctx).with_cluster_override(Create));
-    let (mut creatable, mut refused) = (Vec::new(), Vec::new());
+    let mut creatable = Vec::new();
+    let mut refused = Vec::new();
     for &name in names {
         let allowed = access.map_or(Ok(()), |access| access.check(Create, Resource::topic(name)));
         match allowed
@@ -85,10 +86,8 @@ pub(crate) async fn create_with_configs(
             |ctx| broker.controller.on_behalf_of(ctx),
         );
         let quota = client.and_then(|ctx| broker.quotas.topic_creation(ctx));
-        let (in_creation, mut shutdown) = (
-            Arc::clone(&broker.topics_in_creation),
-            broker.shutdown_signal(),
-        );
+        let in_creation = Arc::clone(&broker.topics_in_creation);
+        let mut shutdown = broker.shutdown_signal();
         let names: Vec<String> = creatable.into_iter().map(str::to_owned).collect();
         tokio::spawn(boxed(async move {
             tokio::select! {

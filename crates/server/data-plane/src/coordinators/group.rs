@@ -173,7 +173,8 @@ impl GroupCoordinator {
         partition: i32,
         visible: Option<TopicFilter>,
     ) -> impl FnOnce(&mut GroupShard) + Send + 'static {
-        let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
+        let runtime = Arc::clone(&self.runtime);
+        let tasks = self.tasks.clone();
         move |shard| {
             while let Some(resolution) = shard.take_regex_resolution() {
                 tasks.spawn(boxed(resolve(
@@ -470,7 +471,8 @@ impl GroupCoordinator {
         producer: TransactionalProducer,
         request: TxnOffsetCommitRequest,
     ) -> Result<TxnOffsetCommitResponse, ErrorCode> {
-        let (partition, api_version) = (self.partition_for(&request.group_id), ctx.api_version);
+        let partition = self.partition_for(&request.group_id);
+        let api_version = ctx.api_version;
         let commit = move |shard: &mut GroupShard, now| {
             shard.commit_transactional_offsets(now, api_version, &request)
         };
@@ -572,9 +574,11 @@ impl GroupCoordinator {
         states_filter: Vec<String>,
         types_filter: Vec<String>,
     ) -> Result<Vec<ListedGroup>, ErrorCode> {
-        let (states, types) = (Arc::new(states_filter), Arc::new(types_filter));
+        let states = Arc::new(states_filter);
+        let types = Arc::new(types_filter);
         let of_partitions = run_concurrently(self.runtime.partitions(), |partition| {
-            let (states, types) = (Arc::clone(&states), Arc::clone(&types));
+            let states = Arc::clone(&states);
+            let types = Arc::clone(&types);
             self.runtime.read_committed(partition, move |view| {
                 Some(list_groups(view, &states, &types))
             })
@@ -670,7 +674,8 @@ impl GroupCoordinator {
     fn forget_topics(&self, deleted: Vec<(String, Uuid)>) {
         let deleted = Arc::new(deleted);
         for partition in self.runtime.partitions() {
-            let (runtime, deleted) = (Arc::clone(&self.runtime), Arc::clone(&deleted));
+            let runtime = Arc::clone(&self.runtime);
+            let deleted = Arc::clone(&deleted);
             self.tasks.spawn(boxed(async move {
                 let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&deleted)))).await;
                 if let Err(error) = forgotten {

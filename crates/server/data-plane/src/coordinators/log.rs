@@ -306,7 +306,8 @@ mod tests {
 
     /// Loads a log as a coordinator does, and returns each record's offset and value.
     fn load(mut bytes: &[u8]) -> Result<Vec<(i64, Option<Bytes>)>, ErrorCode> {
-        let (mut found, mut offset) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut offset = 0;
         while offset < END {
             let next = visit_batches(bytes, offset..END, &mut |entry| {
                 let LogEntry::Record { offset, value, .. } = entry else {
@@ -318,7 +319,8 @@ mod tests {
                 .map_while(Result::ok)
                 .map(|batch| batch.header().size_bytes())
                 .sum();
-            (bytes, offset) = (&bytes[read..], next);
+            bytes = &bytes[read..];
+            offset = next;
         }
         Ok(found)
     }

@@ -64,7 +64,8 @@ impl MarkerWriter {
         partitions: BTreeSet<TopicPartition>,
     ) -> MarkerResults {
         let image = self.replicas.image();
-        let (mut results, mut here) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut here = Vec::new();
         let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         for it in partitions {
             match image
@@ -107,7 +108,8 @@ impl MarkerWriter {
         markers: Vec<(TransactionMarker, Vec<TopicPartition>)>,
     ) -> Vec<MarkerResults> {
         let mut results = vec![Vec::new(); markers.len()];
-        let (mut appended, mut of_groups) = (Vec::new(), Vec::new());
+        let mut appended = Vec::new();
+        let mut of_groups = Vec::new();
         for (at, (marker, partitions)) in markers.into_iter().enumerate() {
             for it in partitions {
                 if it.topic == topic_name::CONSUMER_OFFSETS {

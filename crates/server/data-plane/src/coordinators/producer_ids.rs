@@ -92,7 +92,8 @@ impl ProducerIds {
     }
 
     async fn fetch(&self, controller: &ControllerHandle) {
-        let (broker_id, broker_epoch) = (self.broker_id, controller.broker_epoch());
+        let broker_id = self.broker_id;
+        let broker_epoch = controller.broker_epoch();
         let response = controller
             .allocate_producer_ids(AllocateProducerIdsRequest {
                 broker_id,

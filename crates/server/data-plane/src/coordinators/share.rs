@@ -214,7 +214,8 @@ impl ShareCoordinator {
         &self,
         key: SharePartitionKey,
     ) -> Result<StateSummary, ShareStateError> {
-        let (partition, topic_exists) = (self.partition_for(&key), self.has_topic_partition(&key));
+        let partition = self.partition_for(&key);
+        let topic_exists = self.has_topic_partition(&key);
         let summary = self.runtime.read_committed(partition, move |view| {
             Some(view.committed.states.read_state_summary(&key, topic_exists))
         });
@@ -227,7 +228,8 @@ impl ShareCoordinator {
     fn forget_topics(&self, topic_ids: Vec<Uuid>) {
         let topic_ids = Arc::new(topic_ids);
         for partition in self.runtime.partitions() {
-            let (runtime, topic_ids) = (Arc::clone(&self.runtime), Arc::clone(&topic_ids));
+            let runtime = Arc::clone(&self.runtime);
+            let topic_ids = Arc::clone(&topic_ids);
             self.tasks.spawn(boxed(async move {
                 let forgotten = runtime.write(partition, move |shard, _| {
                     let effects = shard.states.on_topics_deleted(&topic_ids);

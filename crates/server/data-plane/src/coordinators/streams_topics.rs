@@ -74,11 +74,9 @@ impl StreamsTopics {
         if topics.is_empty() {
             return;
         }
-        let (this, controller, principal) = (
-            Arc::clone(self),
-            self.controller.on_behalf_of(ctx),
-            Arc::clone(&ctx.principal),
-        );
+        let this = Arc::clone(self);
+        let controller = self.controller.on_behalf_of(ctx);
+        let principal = Arc::clone(&ctx.principal);
         tokio::spawn(boxed(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");

@@ -137,7 +137,8 @@ impl TransactionCoordinator {
                 partition_for(&replicas.image(), num_partitions, transactional_id)
             }
         };
-        let (writer, reported_to) = (Arc::clone(&markers), Arc::downgrade(&runtime));
+        let writer = Arc::clone(&markers);
+        let reported_to = Arc::downgrade(&runtime);
         tokio::spawn(boxed(write_requested_markers(
             requested,
             writer,
@@ -510,11 +511,9 @@ async fn write_requested_markers(
         partitions,
     }) = requested.recv().await
     {
-        let (writer, runtime, completed) = (
-            Arc::clone(&writer),
-            Weak::clone(&runtime),
-            Arc::clone(&completed),
-        );
+        let writer = Arc::clone(&writer);
+        let runtime = Weak::clone(&runtime);
+        let completed = Arc::clone(&completed);
         let partition = partition_for(&transactional_id);
         tokio::spawn(boxed(async move {
             let results = writer.write(marker, partitions).await;

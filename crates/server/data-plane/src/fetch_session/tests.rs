@@ -84,10 +84,11 @@ fn new_session_with_params(
 
 #[test]
 fn only_its_owner_continues_or_closes_a_session() {
-    let (sessions, of) = (sessions(10), |user| SessionParams {
+    let sessions = sessions(10);
+    let of = |user| SessionParams {
         owner: Some(Arc::new(Principal::user(user))),
         ..CLIENT
-    });
+    };
     let id = new_session_with_params(of("alice"), &sessions, 1, 0);
     let open = |user, epoch| sessions.open(id, epoch, of(user), vec![], &[], 0).err();
     assert_eq!(
@@ -98,13 +99,11 @@ fn only_its_owner_continues_or_closes_a_session() {
 
 #[test]
 fn an_overlong_topic_name_gets_no_session() {
-    let (sessions, long) = (
-        sessions(10),
-        PartitionFetch {
-            topic: TopicKey::Name("t".repeat(1000).into()),
-            ..partition_fetch(0)
-        },
-    );
+    let sessions = sessions(10);
+    let long = PartitionFetch {
+        topic: TopicKey::Name("t".repeat(1000).into()),
+        ..partition_fetch(0)
+    };
     let context = sessions
         .open(0, 0, CLIENT, vec![long], &[], 0)
         .expect("a full request");

@@ -164,7 +164,8 @@ async fn run_searches(
     let limit = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.unsigned_abs().into()));
     let begun = tokio::time::Instant::now();
     let run = |(topic_at, at, search): (usize, usize, OffsetSearch)| async move {
-        let (partition, timestamp) = (&search.partition, search.timestamp);
+        let partition = &search.partition;
+        let timestamp = search.timestamp;
         let found = match broker
             .remote_reads
             .as_ref()
@@ -205,7 +206,8 @@ fn to_partition_response(
     };
     match found {
         Ok(Some(found)) => {
-            (result.timestamp, result.offset) = (found.timestamp, found.offset);
+            result.timestamp = found.timestamp;
+            result.offset = found.offset;
             result.leader_epoch = if version >= 4 { found.leader_epoch } else { -1 };
         }
         Ok(None) => {}

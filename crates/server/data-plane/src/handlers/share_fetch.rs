@@ -203,7 +203,8 @@ async fn fetch(
         SessionContext::Final => return Vec::new(),
     };
     let image = broker.image();
-    let (mut fetched, mut known) = (Vec::new(), Vec::new());
+    let mut fetched = Vec::new();
+    let mut known = Vec::new();
     for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let access = broker.access(ctx).for_partitions(of_topic.len());
         let topic = image

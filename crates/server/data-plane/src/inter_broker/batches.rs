@@ -85,7 +85,9 @@ impl<C: BatchedCall> CallBatcher<C> {
             waiting.remove(&broker);
             return None;
         }
-        let (mut calls, mut senders, mut later) = (Vec::new(), Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut senders = Vec::new();
+        let mut later = Vec::new();
         for (call, sender) in queue {
             if calls.len() < MAX_CALLS_PER_BATCH
                 && !calls.iter().any(|other| call.conflicts_with(other))

@@ -94,7 +94,8 @@ where
         stream.read_exact(&mut frame).await?;
         let mut reader = Reader::new(Bytes::from(frame));
         let header = decode_request_header(&mut reader).expect("a header");
-        let (id, version) = (header.correlation_id, header.request_api_version);
+        let id = header.correlation_id;
+        let version = header.request_api_version;
         let frame = if header.request_api_key == R::KEY.code() {
             let response = answer(R::decode(&mut reader, version).expect("a request")).await;
             encode_response(id, R::KEY, &response, version)

@@ -233,7 +233,8 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
         )
     };
     // Zero wait and throttle times, the usual case, are not recorded. They count as 0 here.
-    let (local, send) = (durations(|api| &api.local), durations(|api| &api.send));
+    let local = durations(|api| &api.local);
+    let send = durations(|api| &api.send);
     ApiSnapshot {
         name,
         requests: (0..VERSION_SLOTS)

@@ -42,7 +42,8 @@ impl FollowerConnections {
         let SocketHandle::Spare(socket) = handle else {
             return SocketHandle::Listed { _socket: None };
         };
-        let (socket, mut sockets) = (Arc::new(socket), self.0.lock());
+        let socket = Arc::new(socket);
+        let mut sockets = self.0.lock();
         sockets.retain(|known| known.strong_count() > 0);
         sockets.push(Arc::downgrade(&socket));
         SocketHandle::Listed {

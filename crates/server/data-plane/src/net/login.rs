@@ -295,7 +295,8 @@ impl<'a> Login<'a> {
         login: &sasl::Login,
         checked: &MetadataImage,
     ) -> Result<(), AuthFailure> {
-        let (node, user) = (self.dispatcher.role.node(), &login.principal.name);
+        let node = self.dispatcher.role.node();
+        let user = &login.principal.name;
         let existed = checked.scram.has_user(user);
         // A token's owner need not be a user in the metadata.
         if existed || !login.token_authenticated {
@@ -358,7 +359,8 @@ impl<'a> Login<'a> {
         let Step::Done { login, .. } = &step else {
             return step;
         };
-        let (old, new) = (&*self.peer.principal, &login.principal);
+        let old = &*self.peer.principal;
+        let new = &login.principal;
         if self.renews.is_none()
             || (old, self.peer.token_authenticated) == (new, login.token_authenticated)
         {
@@ -404,10 +406,8 @@ impl<'a> Login<'a> {
     fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), AuthFailure> {
         let key = api_key(&frame);
         if key != Some(R::API) {
-            let (name, protocol) = (
-                key.map_or("an unknown request", Api::name),
-                self.security.protocol,
-            );
+            let name = key.map_or("an unknown request", Api::name);
+            let protocol = self.security.protocol;
             return Err(AuthFailure::refused(format!(
                 "{name} came before the login (is security.protocol={protocol} set in the client?)"
             )));

@@ -91,9 +91,11 @@ mod tests {
     #[tokio::test]
     async fn least_recently_used_connections_are_closed_first() {
         let open = OpenConnections::default();
-        let (clients, brokers): (Arc<str>, Arc<str>) = ("CLIENTS".into(), "BROKERS".into());
+        let clients: Arc<str> = "CLIENTS".into();
+        let brokers: Arc<str> = "BROKERS".into();
         let began = Instant::now();
-        let (mut connections, mut tasks) = (Vec::new(), Vec::new());
+        let mut connections = Vec::new();
+        let mut tasks = Vec::new();
         for (listener, used_after_s) in [(&clients, 5), (&clients, 1), (&clients, 3), (&brokers, 0)]
         {
             let connection = Arc::new(ConnectionFacts::default());

@@ -55,7 +55,9 @@ pub(super) async fn send_encrypted(
                     read_into(room, slice, slice.position + copied as u64).await?
                 }
             }
-            (copied, filled, left) = (copied + len, filled + len, left - len);
+            copied = copied + len;
+            filled = filled + len;
+            left = left - len;
             if filled == buffer.len() || left == 0 {
                 timeout(idle, stream.write_all(&buffer[..filled])).await??;
                 filled = 0;
@@ -360,13 +362,11 @@ mod tests {
             .await
             .expect("connected");
         let (stream, _) = listener.accept().await.expect("accepted");
-        let (sender, mut received) = (
-            PlainSender {
-                stream: &stream,
-                idle: Duration::from_secs(60),
-            },
-            vec![0; slice.len],
-        );
+        let sender = PlainSender {
+            stream: &stream,
+            idle: Duration::from_secs(60),
+        };
+        let mut received = vec![0; slice.len];
         let both =
             async { tokio::try_join!(send(&sender, &slice), client.read_exact(&mut received)) };
         timeout(sender.idle, both)

@@ -99,10 +99,8 @@ impl ClientQuotas {
             BY_USER => by_user(),
             BY_USER_AND_CLIENT_ID => both(),
             _ => {
-                let (named_user, named_client) = (
-                    EntityName::Named(user.to_owned()),
-                    EntityName::Named(client_id.to_owned()),
-                );
+                let named_user = EntityName::Named(user.to_owned());
+                let named_client = EntityName::Named(client_id.to_owned());
                 let is_set = |user: &EntityName, client: &EntityName| {
                     self.limits.contains_key(&(user.clone(), client.clone()))
                 };
@@ -231,7 +229,8 @@ pub(super) fn connection_rates(
     image: &ClientQuotasImage,
     key: &str,
 ) -> (Option<f64>, BTreeMap<String, f64>) {
-    let (mut default, mut named) = (None, BTreeMap::new());
+    let mut default = None;
+    let mut named = BTreeMap::new();
     for (entity, values) in &image.entities {
         if let (Some(name), Some(&rate)) = (entity.get(IP), values.get(key)) {
             match name {

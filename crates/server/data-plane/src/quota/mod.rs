@@ -76,7 +76,8 @@ impl Quotas {
                 .max(1)
                 .saturating_mul(1000),
         };
-        let (requests, mutations) = (windows(""), windows("controller."));
+        let requests = windows("");
+        let mutations = windows("controller.");
         let quotas = |kind| {
             if kind == QuotaKind::ControllerMutation {
                 mutations
@@ -255,11 +256,9 @@ impl Quotas {
         if ctx.account.is_none() || !self.is_set(QuotaKind::ControllerMutation) {
             return None;
         }
-        let (quotas, user, client) = (
-            Arc::clone(self),
-            ctx.principal.name.clone(),
-            client_id(ctx).to_owned(),
-        );
+        let quotas = Arc::clone(self);
+        let user = ctx.principal.name.clone();
+        let client = client_id(ctx).to_owned();
         Some(move |partitions: usize| {
             let mut mutations = quotas.clients(QuotaKind::ControllerMutation);
             mutations.take(&user, &client, partitions as f64, strict, quotas.now_ms())

@@ -283,7 +283,8 @@ impl RemoteReads {
         isolation: FetchIsolation,
         skips_cache: bool,
     ) -> Result<ReadBatches, ErrorCode> {
-        let (mut tiers, begun) = (TieredLogReader::new(&self.tier, partition)?, Instant::now());
+        let mut tiers = TieredLogReader::new(&self.tier, partition)?;
+        let begun = Instant::now();
         tiers.skips_cache = skips_cache;
         self.resize_read_permits();
         let mut awaited = "a read permit and memory, which other reads and their consumers hold";
@@ -344,10 +345,8 @@ impl RemoteReads {
         let config = self.config.current();
         let wanted = config.long("remote.log.reader.threads")
             + config.long("remote.log.reader.max.pending.tasks");
-        let (wanted, mut count) = (
-            wanted.clamp(1, MAX_JOBS as i64) as usize,
-            self.permit_count.lock(),
-        );
+        let wanted = wanted.clamp(1, MAX_JOBS as i64) as usize;
+        let mut count = self.permit_count.lock();
         if wanted > *count {
             self.permits.add_permits(wanted - *count);
             *count = wanted;

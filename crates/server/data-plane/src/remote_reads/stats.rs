@@ -85,7 +85,8 @@ impl RemoteReadStats {
     }
 
     pub(super) fn fetched(&self, partition: &Partition, offset: i64, bytes: usize, time: Duration) {
-        let (name, mut state) = (partition.topic_partition(), self.state.lock());
+        let name = partition.topic_partition();
+        let mut state = self.state.lock();
         state
             .rate
             .record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);

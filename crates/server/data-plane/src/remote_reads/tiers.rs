@@ -296,11 +296,12 @@ impl<'a> TieredLogReader<'a> {
                         .entry(header.producer_id)
                         .or_insert_with(|| is_abort_marker(batch.bytes()));
                 }
-                (search.next_offset, search.epoch) =
-                    (header.next_offset(), Some(header.partition_leader_epoch));
+                search.next_offset = header.next_offset();
+                search.epoch = Some(header.partition_leader_epoch);
             }
             if search.next_offset == from {
-                let (id, offset) = (txn.producer_id, txn.first_offset);
+                let id = txn.producer_id;
+                let offset = txn.first_offset;
                 return Err(ReadFailure::Store(format!(
                     "the transaction of producer {id} at offset {offset} has no marker yet"
                 )));
@@ -346,7 +347,8 @@ impl<'a> TieredLogReader<'a> {
     /// Returns the aborted transactions that overlap `from..to`. A manifest may list them too, but
     /// after an unclean election or a restore only the markers of this replica's history count.
     async fn aborted(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, ReadFailure> {
-        let (mut found, mut at) = (Vec::new(), from);
+        let mut found = Vec::new();
+        let mut at = from;
         loop {
             while let Some(span) = self.next_span(&mut at, |_, txn_index_empty| !txn_index_empty)? {
                 let index = self
@@ -416,11 +418,9 @@ impl<'a> TieredLogReader<'a> {
             .await
             .map_err(|error| self.disk_failed(&error))?;
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
-        let (least, mut at, mut candidates) = (
-            best.map_or(0, |best| best.timestamp),
-            self.log.log_start_offset(),
-            Vec::new(),
-        );
+        let least = best.map_or(0, |best| best.timestamp);
+        let mut at = self.log.log_start_offset();
+        let mut candidates = Vec::new();
         while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
             candidates.push((span.segment.max_timestamp_ms, span.start_offset));
             tokio::task::consume_budget().await;
@@ -444,7 +444,9 @@ impl<'a> TieredLogReader<'a> {
         &self,
         span: &SegmentSpan,
     ) -> Result<Option<TimestampAndOffset>, ReadFailure> {
-        let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
+        let mut low = 0_i64;
+        let mut high = span.segment.max_timestamp_ms;
+        let mut best = None;
         let mut probe = high;
         while low <= high {
             match self.find_timestamp_in_span(span, probe).await? {
@@ -500,7 +502,8 @@ impl<'a> TieredLogReader<'a> {
         at: &mut i64,
         mut wanted: impl FnMut(i64, bool) -> bool,
     ) -> Result<Option<SegmentSpan>, ReadFailure> {
-        let (from, local_start) = (*at, self.log.local_log_start_offset());
+        let from = *at;
+        let local_start = self.log.local_log_start_offset();
         if from >= local_start {
             return Ok(None);
         }

@@ -349,10 +349,8 @@ mod tests {
             ..Default::default()
         });
         let lost = |backup: &[(&str, &str)], last: &[MetadataRecord]| {
-            let (validation, mut delta) = (
-                SchemaValidation::default(),
-                MetadataDelta::new(Arc::new(apache_kafka_snapshot(1, backup))),
-            );
+            let validation = SchemaValidation::default();
+            let mut delta = MetadataDelta::new(Arc::new(apache_kafka_snapshot(1, backup)));
             for records in [&[own.clone(), controller(&[])], last] {
                 delta = MetadataDelta::new(Arc::new(delta.next().clone()));
                 records
@@ -383,8 +381,8 @@ mod tests {
 
     #[test]
     fn the_rules_follow_apache_kafkas_snapshots() {
-        let (validation, mut image) =
-            (SchemaValidation::default(), Arc::<MetadataImage>::default());
+        let validation = SchemaValidation::default();
+        let mut image = Arc::<MetadataImage>::default();
         let mut is_full_after = |snapshot: MetadataImage| {
             let delta = MetadataDelta::between(Arc::clone(&image), snapshot.clone());
             image = Arc::new(snapshot);

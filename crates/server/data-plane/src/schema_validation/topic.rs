@@ -117,7 +117,8 @@ impl ValidatedTopic {
         if !partition.is_leader() {
             partition.await_leadership(leader_wait).await;
         }
-        let (config, header) = (partition.leader_log(-1)?.config(), batch.header());
+        let config = partition.leader_log(-1)?.config();
+        let header = batch.header();
         if header.size_bytes() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
             return Err(ErrorCode::MessageTooLarge.into());
         }
@@ -221,10 +222,8 @@ impl ValidatedTopic {
     }
 
     fn validator(&self, topic: &str) -> Result<&dyn TopicValidator, &str> {
-        let (rules, registry) = (
-            *self.rules.as_ref().map_err(String::as_str)?,
-            registry::validator()?,
-        );
+        let rules = *self.rules.as_ref().map_err(String::as_str)?;
+        let registry = registry::validator()?;
         Ok(&**self
             .validator
             .get_or_init(|| registry.for_topic(topic, rules)))
@@ -239,7 +238,8 @@ impl ValidatedTopic {
     ) -> Rejection {
         self.invalid_records
             .fetch_add(count as u64, Ordering::Relaxed);
-        let (client, partition) = (produced.client, produced.partition.topic_partition());
+        let client = produced.client;
+        let partition = produced.partition.topic_partition();
         if let Some((index, reason)) = errors.first() {
             warn_rate_limited(&format!(
                 "refused a batch from {client} for {partition} because of its record {index}: \
@@ -257,7 +257,8 @@ impl ValidatedTopic {
 
     fn defer(&self, produced: &ProducedBatch<'_>, reason: &str) -> Rejection {
         self.deferred_batches.fetch_add(1, Ordering::Relaxed);
-        let (client, partition) = (produced.client, produced.partition.topic_partition());
+        let client = produced.client;
+        let partition = produced.partition.topic_partition();
         warn_rate_limited(&format!(
             "{client} must retry its batch for {partition}: {reason}"
         ));

@@ -124,7 +124,8 @@ impl PendingFetch<'_> {
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
-        let (mut round, mut awaited) = (None, Vec::new());
+        let mut round = None;
+        let mut awaited = Vec::new();
         loop {
             let mut failed = self.failed();
             if failed.len() == self.partitions.len() {
@@ -237,7 +238,8 @@ impl PendingFetch<'_> {
             let Ok(loaded) = &self.partitions[at].1 else {
                 continue;
             };
-            let (min_one_message, isolation) = (bytes == 0, self.isolation);
+            let min_one_message = bytes == 0;
+            let isolation = self.isolation;
             let params = FetchParams {
                 fetch_offset,
                 current_leader_epoch: -1,

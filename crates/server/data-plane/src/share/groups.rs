@@ -107,7 +107,8 @@ impl GroupCoordinator {
         &self,
         group_id: &str,
     ) -> Result<TopicPartitions, ErrorCode> {
-        let (partition, id) = (self.partition_for(group_id), group_id.to_owned());
+        let partition = self.partition_for(group_id);
+        let id = group_id.to_owned();
         let initialized = self.runtime.read_committed(partition, move |view| {
             let state = view
                 .committed

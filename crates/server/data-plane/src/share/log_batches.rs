@@ -197,7 +197,8 @@ pub(super) fn slice(records: &Records, located: &LocatedBatches, first: i64, las
         return Records::default();
     };
     let end = within.next_back().unwrap_or(begin);
-    let (from, to) = (begin.start, end.end);
+    let from = begin.start;
+    let to = end.end;
     match records {
         Records::Bytes(bytes) => Records::Bytes(bytes.slice(from..to)),
         Records::File(slice) => Records::File(FileSlice {

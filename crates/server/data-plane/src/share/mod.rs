@@ -261,10 +261,8 @@ impl SharePartitions {
         match set.and_then(|text| text.trim().parse::<i64>().ok()) {
             // `clamp` would panic if an operator had set a minimum above the maximum.
             Some(value) => {
-                let (min, max) = (
-                    config.long(&format!("group.share.min.{name}")),
-                    config.long(&format!("group.share.max.{name}")),
-                );
+                let min = config.long(&format!("group.share.min.{name}"));
+                let max = config.long(&format!("group.share.max.{name}"));
                 value.min(max).max(min)
             }
             None => config.long(&format!("group.share.{name}")),

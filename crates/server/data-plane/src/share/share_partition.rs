@@ -345,7 +345,8 @@ impl SharePartition {
             .runs_between(first, last)
             .filter(|(_, run)| run.is_available())
         {
-            let (begin, end) = (begin.max(first), run.last_offset.min(last));
+            let begin = begin.max(first);
+            let end = run.last_offset.min(last);
             let is_last_attempt =
                 max_delivery_count > 2 && run.delivery_count == max_delivery_count - 1;
             if is_last_attempt && count > 0 {

@@ -191,7 +191,8 @@ impl Formatting {
             let dir = &directory.path;
             fs::create_dir_all(dir)?;
             fs::write(&dir.join(BOOTSTRAP), &bootstrap)?;
-            let (cluster_id, node_id) = (self.cluster_id.clone(), self.node_id);
+            let cluster_id = self.cluster_id.clone();
+            let node_id = self.node_id;
             let meta = MetaProperties {
                 cluster_id,
                 node_id,

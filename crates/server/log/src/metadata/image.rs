@@ -600,7 +600,8 @@ mod tests {
     #[test]
     fn the_changed_acls_are_those_that_a_full_comparison_finds() {
         const IDS: u64 = 3000;
-        let (mut random, mut image) = (Random::new(1), AclsImage::default());
+        let mut random = Random::new(1);
+        let mut image = AclsImage::default();
         for round in 0..300 {
             let older = image.clone();
             for _ in 0..1 + random.below(if round % 10 == 0 { 500 } else { 3 }) {

@@ -34,7 +34,8 @@ pub struct MetadataLoader {
 impl MetadataLoader {
     /// Returns a loader that continues after `image`.
     pub fn new(image: Arc<MetadataImage>) -> MetadataLoader {
-        let (delta, provenance) = (MetadataDelta::new(Arc::clone(&image)), image.provenance);
+        let delta = MetadataDelta::new(Arc::clone(&image));
+        let provenance = image.provenance;
         MetadataLoader {
             image,
             delta,
@@ -54,7 +55,8 @@ impl MetadataLoader {
             state.replay(record)?;
         }
         self.delta = MetadataDelta::between(Arc::clone(&self.image), state.next().clone());
-        (self.transaction, self.provenance) = (None, provenance);
+        self.transaction = None;
+        self.provenance = provenance;
         Ok(())
     }
 

@@ -216,7 +216,8 @@ impl MetadataDelta {
     ) -> Result<(), ReplayError> {
         let topic = self.require_topic("PartitionChangeRecord", record.topic_id)?;
         let Some(partition) = topic.partition(record.partition_id) else {
-            let (topic, partition) = (topic.name.clone(), record.partition_id);
+            let topic = topic.name.clone();
+            let partition = record.partition_id;
             return Err(ReplayError::UnknownPartition {
                 record: "PartitionChangeRecord",
                 topic,
@@ -439,7 +440,8 @@ impl MetadataDelta {
     }
 
     fn feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
-        let (name, level) = (record.name.as_str(), record.feature_level);
+        let name = record.name.as_str();
+        let level = record.feature_level;
         if name == features::KRAFT_VERSION {
             // Some releases wrote such a record by mistake (KAFKA-18979). The real level is in
             // control records.
@@ -448,7 +450,9 @@ impl MetadataDelta {
         if let Some(supported) = features::supported(name)
             && !supported.contains(level)
         {
-            let (name, min, max) = (name.to_owned(), supported.min, supported.max);
+            let name = name.to_owned();
+            let min = supported.min;
+            let max = supported.max;
             return Err(ReplayError::UnsupportedFeatureLevel {
                 name,
                 level,

@@ -104,7 +104,8 @@ struct Replica {
 
 impl Replica {
     fn new(key: ReplicaKey) -> Replica {
-        let (log, snapshots) = (MemoryLog::default(), Vec::new());
+        let log = MemoryLog::default();
+        let snapshots = Vec::new();
         Replica {
             key,
             log,
@@ -295,7 +296,8 @@ impl Sim {
             engine.epoch() >= replica.epoch,
             "the epoch of replica {id} decreased after a restart"
         );
-        (replica.engine, replica.high_watermark) = (Some(engine), 0);
+        replica.engine = Some(engine);
+        replica.high_watermark = 0;
         replica.publish_snapshots();
         replica.fetches += 1;
         let number = replica.fetches;
@@ -316,7 +318,8 @@ impl Sim {
                     });
                 }
                 Some(BrokenDisk::LosesSyncedRecords) => {
-                    let (start, end) = (replica.log.start_offset(), replica.log.end_offset());
+                    let start = replica.log.start_offset();
+                    let end = replica.log.end_offset();
                     replica
                         .log
                         .truncate_to(start + self.random.below((end - start) as u64 + 1) as i64)
@@ -520,11 +523,14 @@ impl Sim {
             Message::FetchAnswered(asked, answer) => {
                 *fetches += 1;
                 let number = *fetches;
-                let (error, epoch, leader_id) = (answer.error, answer.epoch, answer.leader_id);
+                let error = answer.error;
+                let epoch = answer.epoch;
+                let leader_id = answer.leader_id;
                 let commands = engine
                     .take_fetched(&asked, answer, log, now_ms)
                     .expect("nothing committed is cut off");
-                let (is_static, local) = (engine.voters().kraft_version() == 0, engine.local());
+                let is_static = engine.voters().kraft_version() == 0;
+                let local = engine.local();
                 self.execute_commands(to, commands);
                 if is_static && self.random.one_in(5) {
                     self.send(
@@ -642,7 +648,8 @@ impl Sim {
         else {
             return;
         };
-        let (target, asked) = (engine.fetch_target(), engine.fetch(500));
+        let target = engine.fetch_target();
+        let asked = engine.fetch(500);
         replica.fetches += 1;
         let number = replica.fetches;
         // Retry if no response arrives in time.
@@ -1117,7 +1124,8 @@ fn run_simulation(seed: u64, kraft_version: i16, broken: Option<BrokenDisk>) -> 
 #[ignore = "slow"]
 fn replicas_agree_in_random_histories() {
     let test = "raft::cluster_sim::replicas_agree_in_random_histories";
-    let (mut runs, mut lost) = (0, 0);
+    let mut runs = 0;
+    let mut lost = 0;
     histories::play(test, SIMULATION_RUNS, |seed| {
         runs += 1;
         lost += u64::from(!run_simulation(seed, 1, None));

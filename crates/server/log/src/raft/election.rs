@@ -154,7 +154,8 @@ impl Engine {
         } = &mut self.state
             && voted.is_none()
         {
-            (*voted, *election_deadline_ms) = (Some(candidate), deadline_ms);
+            *voted = Some(candidate);
+            *election_deadline_ms = deadline_ms;
             self.persist(commands);
         }
     }
@@ -328,8 +329,8 @@ impl Engine {
             ..
         } = &mut self.state
         {
-            (*fetch_deadline_ms, *has_fetched) =
-                ((*fetch_deadline_ms).min(early_election_ms), false);
+            *fetch_deadline_ms = (*fetch_deadline_ms).min(early_election_ms);
+            *has_fetched = false;
         }
     }
 
@@ -415,7 +416,8 @@ impl Engine {
             self.become_candidate(now_ms, commands);
             return;
         }
-        let (leader_id, voted) = (self.leader_id(), self.voted());
+        let leader_id = self.leader_id();
+        let voted = self.voted();
         let election_deadline_ms = self.election_deadline(now_ms);
         let ballot = Ballot::of(self.options.local.id);
         self.state = EpochState::Prospective {
@@ -443,12 +445,10 @@ impl Engine {
         else {
             return;
         };
-        let (leader_id, voted, is_lost, deadline_ms) = (
-            *leader_id,
-            *voted,
-            ballot.is_lost(voters),
-            *election_deadline_ms,
-        );
+        let leader_id = *leader_id;
+        let voted = *voted;
+        let is_lost = ballot.is_lost(voters);
+        let deadline_ms = *election_deadline_ms;
         if let Some(leader_id) = leader_id {
             self.become_follower(leader_id, self.epoch, now_ms, commands);
             return;

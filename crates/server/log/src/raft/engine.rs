@@ -509,7 +509,8 @@ impl Engine {
 
     /// Resigns unless a majority fetches, and resends BeginQuorumEpoch to silent voters.
     pub(super) fn tick_as_leader(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
-        let (voters, local) = (self.voter_set(), self.options.local);
+        let voters = self.voter_set();
+        let local = self.options.local;
         let EpochState::Leader(leadership) = &self.state else {
             return;
         };

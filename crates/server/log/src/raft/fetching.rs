@@ -270,7 +270,8 @@ impl Engine {
             ..
         } = &mut self.state
         {
-            (*fetch_deadline_ms, *has_fetched) = (now_ms + self.options.fetch_timeout_ms, true);
+            *fetch_deadline_ms = now_ms + self.options.fetch_timeout_ms;
+            *has_fetched = true;
         }
     }
 
@@ -312,7 +313,9 @@ impl Engine {
         records: &Bytes,
         log: &mut impl RaftLog,
     ) -> Result<bool, RaftLogError> {
-        let (mut batches, mut size_bytes, mut next_offset) = (Vec::new(), 0, log.end_offset());
+        let mut batches = Vec::new();
+        let mut size_bytes = 0;
+        let mut next_offset = log.end_offset();
         for batch in read_batches(records) {
             match batch {
                 // The size limit of a response may leave a partial batch at its end.
@@ -372,7 +375,8 @@ impl Engine {
             return Ok(commands);
         }
         log.truncate_fully_and_start_at(id.end_offset)?;
-        (self.log_end, self.flushed) = (end, id.end_offset);
+        self.log_end = end;
+        self.flushed = id.end_offset;
         self.voters
             .load_snapshot(id.end_offset, kraft_version, voters);
         self.snapshots = SnapshotRange {

@@ -250,7 +250,8 @@ mod tests {
 
     #[test]
     fn a_voters_id_with_another_directory_does_not_count() {
-        let (voters, local) = (voters(), key(1, 10));
+        let voters = voters();
+        let local = key(1, 10);
         let mut leadership = Leadership::new(0, BTreeSet::new(), 0);
         leadership.fetched(&voters, key(2, 99), 8, 8, 5);
         assert_eq!(

@@ -65,7 +65,8 @@ impl Node<'_> {
             let batch = batch.expect("batches are whole");
             assert_eq!(batch.base_offset, offset, "no gaps");
             assert!(batch.epoch >= last_epoch, "epochs never fall");
-            (offset, last_epoch) = (batch.last_offset + 1, batch.epoch);
+            offset = batch.last_offset + 1;
+            last_epoch = batch.epoch;
             note_voters(&mut voters, &batch);
             if let BatchContent::Data(values) = batch.content {
                 for value in values {
@@ -255,7 +256,8 @@ fn what_was_acknowledged_survives_every_crash_of_random_histories() {
                 quorum_state: None,
                 snapshots: vec![first],
             };
-            let (mut acknowledged, mut epoch) = (0, 0);
+            let mut acknowledged = 0;
+            let mut epoch = 0;
             for _ in 0..12 {
                 let mut node = Node::boot(&mut disk, &mut random);
                 assert!(

@@ -109,7 +109,8 @@ impl Snapshot {
     /// Parses a complete snapshot file.
     pub fn parse(bytes: &Bytes) -> Result<Snapshot, SnapshotError> {
         let mut snapshot = Snapshot::default();
-        let (mut has_header, mut has_footer) = (false, false);
+        let mut has_header = false;
+        let mut has_footer = false;
         for batch in read_batches(bytes) {
             match batch?.content {
                 BatchContent::Data(values) => snapshot.values.extend(values),

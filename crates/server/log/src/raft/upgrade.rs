@@ -46,7 +46,8 @@ impl Engine {
         if self.voters.kraft_version() >= DYNAMIC_QUORUM_VERSION {
             return Err("The voters are in the metadata log already.".to_owned());
         }
-        let (mut upgraded, mut silent) = (VoterSet::default(), Vec::new());
+        let mut upgraded = VoterSet::default();
+        let mut silent = Vec::new();
         for configured in self.voter_set().iter() {
             let voter = if configured.key.id == self.options.local.id {
                 let endpoints = self
@@ -94,7 +95,8 @@ impl Engine {
     /// Upgrades kraft.version to 1. The upgrade is final once its batch is committed.
     #[doc(hidden)]
     pub fn upgrade_kraft_version(&mut self) -> Result<Vec<Command>, String> {
-        let (configured, voters) = (self.voter_set(), self.upgraded_voters()?);
+        let configured = self.voter_set();
+        let voters = self.upgraded_voters()?;
         if let EpochState::Leader(leadership) = &mut self.state {
             leadership.rekey_voter_progress(&configured, &voters);
         }
@@ -113,7 +115,8 @@ impl Engine {
 }
 
 fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
-    let (id, (min, max)) = (voter.key.id, voter.kraft_versions);
+    let id = voter.key.id;
+    let (min, max) = voter.kraft_versions;
     if !(min..=max).contains(&DYNAMIC_QUORUM_VERSION) {
         return Err(format!("Voter {id} only supports versions {min}-{max}."));
     }

@@ -346,7 +346,8 @@ impl<'a> Checker<'a> {
 
     fn check_duplicates(&mut self, from: usize) {
         for n in from..self.logs.len() {
-            let (log, others) = (self.logs[n].clone(), &self.logs[..from]);
+            let log = self.logs[n].clone();
+            let others = &self.logs[..from];
             if let Some(other) = others
                 .iter()
                 .find(|other| other.topic_partition == log.topic_partition)
@@ -387,7 +388,9 @@ impl<'a> Checker<'a> {
             .file_name()
             .is_some_and(|name| name == CLUSTER_METADATA_DIR);
         self.check_topic_id(dir, &topic_partition, is_metadata);
-        let (mut bases, mut producer_snapshots, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bases = Vec::new();
+        let mut producer_snapshots = Vec::new();
+        let mut indexes = Vec::new();
         // The metadata log starts at its oldest snapshot, so collect the snapshot offsets.
         let mut metadata_snapshots = Vec::new();
         let files = fs::list(dir)?;
@@ -452,7 +455,8 @@ impl<'a> Checker<'a> {
             unsynced_tail,
             ..LogScan::default()
         };
-        let (mut is_damaged, mut is_unreadable) = (false, false);
+        let mut is_damaged = false;
+        let mut is_unreadable = false;
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;
             is_damaged = match self.check_segment(dir, base, &bases[n + 1..], &mut walk) {
@@ -531,10 +535,8 @@ impl<'a> Checker<'a> {
             }
         }
         // Recovery would fail at the bad block.
-        let (end_offset, repairable) = (
-            walk.next_offset,
-            if is_unreadable { 0 } else { self.repairable },
-        );
+        let end_offset = walk.next_offset;
+        let repairable = if is_unreadable { 0 } else { self.repairable };
         self.logs.push(CheckedLog {
             dir: dir.to_owned(),
             topic_partition,
@@ -852,7 +854,8 @@ impl LogScan {
     /// Records a gap if the batch at `offset` is not contiguous with the previous batch.
     fn record_gap_before(&mut self, offset: i64, path: &Path, position: u64) {
         if offset > self.next_offset {
-            let (first_offset, last_offset) = (self.next_offset, offset - 1);
+            let first_offset = self.next_offset;
+            let last_offset = offset - 1;
             self.gap.get_or_insert_with(|| Gap {
                 path: path.to_owned(),
                 position,
@@ -866,7 +869,8 @@ impl LogScan {
 
     /// Records the batch's leader epoch. Returns an error message if the epoch decreased.
     fn track_epoch(&mut self, header: &BatchHeader) -> Option<String> {
-        let (epoch, last_offset) = (header.partition_leader_epoch, header.last_offset());
+        let epoch = header.partition_leader_epoch;
+        let last_offset = header.last_offset();
         match self.epochs.last_mut() {
             Some(run) if run.epoch == epoch => {
                 run.last_offset = last_offset;
@@ -929,7 +933,8 @@ fn find_batch_problem(
     base: i64,
     next_offset: i64,
 ) -> Result<Option<String>, StorageError> {
-    let (first, last) = (batch.header.base_offset, batch.header.last_offset());
+    let first = batch.header.base_offset;
+    let last = batch.header.last_offset();
     if batch.magic != 2 {
         return Ok(Some(format!(
             "the batch of offsets {first} to {last} has the unknown magic {}",

@@ -26,7 +26,9 @@ pub fn read_offsets(path: &Path) -> Result<BTreeMap<TopicPartition, i64>, Storag
     read_lines(path, |line| {
         // Topic names contain no blanks, so there are exactly three fields.
         let mut fields = line.split_ascii_whitespace();
-        let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
+        let topic = fields.next()?;
+        let partition = fields.next()?;
+        let offset = fields.next()?;
         match fields.next() {
             None => Some((
                 TopicPartition::new(topic, partition.parse().ok()?),
@@ -51,7 +53,8 @@ pub fn read_offsets_or_none(path: &Path) -> Result<BTreeMap<TopicPartition, i64>
 
 /// Returns the content of an offset checkpoint.
 pub fn offsets_text<'a>(offsets: impl IntoIterator<Item = (&'a TopicPartition, i64)>) -> String {
-    let (mut lines, mut count) = (String::new(), 0_usize);
+    let mut lines = String::new();
+    let mut count = 0_usize;
     for (tp, offset) in offsets {
         let _ = writeln!(lines, "{} {} {offset}", tp.topic, tp.partition);
         count += 1;

@@ -197,10 +197,8 @@ impl Cleaner<'_> {
         // may need compaction most, so there it can use half of what is free.
         let (total, free) = usable_space(&log.dir()).unwrap_or((0, u64::MAX));
         let min_free_bytes = (2 * reserved_bytes(total)).min(free / 2);
-        let (max_bytes, max_index_bytes) = (
-            (config.segment_bytes.max(0) as u64).min(free / 2),
-            config.segment_index_bytes.max(0) as u64,
-        );
+        let max_bytes = (config.segment_bytes.max(0) as u64).min(free / 2);
+        let max_index_bytes = config.segment_index_bytes.max(0) as u64;
         for group in group_segments(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
             self.clean_group(log, &group, &mut survivors, truncations, min_free_bytes)?;
         }
@@ -355,7 +353,8 @@ impl Cleaner<'_> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
         };
-        let (dir, base_offset) = (log.dir(), first.base_offset());
+        let dir = log.dir();
+        let base_offset = first.base_offset();
         survivors.last_records = log
             .last_data_offsets()
             .into_iter()
@@ -484,7 +483,9 @@ fn group_segments(
     end_offset: i64,
 ) -> Vec<Vec<Arc<Segment>>> {
     let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
-    let (mut bytes, mut index_bytes, mut first) = (0, (0, 0), 0);
+    let mut bytes = 0;
+    let mut index_bytes = (0, 0);
+    let mut first = 0;
     for (n, segment) in segments.iter().enumerate() {
         let size = segment.size_bytes();
         let (index, time_index) = segment.index_sizes_bytes();
@@ -502,7 +503,9 @@ fn group_segments(
             Some(group) if fits => group.push(segment.clone()),
             _ => {
                 groups.push(vec![segment.clone()]);
-                (bytes, index_bytes, first) = (0, (0, 0), segment.base_offset());
+                bytes = 0;
+                index_bytes = (0, 0);
+                first = segment.base_offset();
             }
         }
         bytes += size;

@@ -156,7 +156,8 @@ impl DirCheckpoints {
     }
 
     fn lock_files_for_update(&self) -> Option<(&Path, MutexGuard<'_, CheckpointFiles>)> {
-        let (dir, mut files) = (self.dir.get()?, self.files.lock());
+        let dir = self.dir.get()?;
+        let mut files = self.files.lock();
         files.changes += 1;
         Some((dir, files))
     }
@@ -271,7 +272,8 @@ mod tests {
     use super::*;
 
     fn checkpoints_in_temp_dir(entries: &PartitionOffsets) -> (tempfile::TempDir, DirCheckpoints) {
-        let (dir, checkpoints) = (fs::faults::dir_in_memory(), DirCheckpoints::default());
+        let dir = fs::faults::dir_in_memory();
+        let checkpoints = DirCheckpoints::default();
         checkpoints.attach(dir.path());
         checkpoints
             .write(dir.path(), RECOVERY_POINT_CHECKPOINT, || {

@@ -39,11 +39,13 @@ pub fn offset_after_empty_batches(records: &[u8]) -> Option<i64> {
 /// always stays, so that the consumer's position reaches the end.
 pub fn remove_empty_batches(records: &[u8], end_offset: i64) -> Option<Bytes> {
     let mut kept = Vec::new();
-    let (mut position, mut copy_from) = (0, 0);
+    let mut position = 0;
+    let mut copy_from = 0;
 
     let mut batches = whole_batches(records).peekable();
     while let Some(batch) = batches.next() {
-        let (header, batch_end) = (batch.header(), position + batch.bytes().len());
+        let header = batch.header();
+        let batch_end = position + batch.bytes().len();
         let breaks_clients =
             is_empty(&batch) && (header.is_control() || batches.peek().is_some_and(is_empty));
         if breaks_clients && header.next_offset() < end_offset {

@@ -199,7 +199,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         {
             return Ok(self.cached_from + self.cache.partition_point(pred));
         }
-        let (mut low, mut high) = (0, self.cached_from);
+        let mut low = 0;
+        let mut high = self.cached_from;
         while low < high {
             if high - low <= SEARCH_READ_ENTRIES && !self.has_bad_blocks() {
                 let entries = &mut [[0; SIZE]; SEARCH_READ_ENTRIES][..high - low];
@@ -258,7 +259,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// entry size).
     pub(super) fn reset(&mut self) -> Result<(), StorageError> {
         fs::set_len(&*self.writable()?, self.path(), 0)?;
-        (self.written, self.cached_from) = (0, 0);
+        self.written = 0;
+        self.cached_from = 0;
         self.cache.clear();
         self.bad_blocks.forget(|_| true);
         Ok(())
@@ -272,10 +274,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// Writes the entries that are only in memory, without syncing.
     pub(super) fn write_out(&mut self) -> Result<(), StorageError> {
         if self.written < self.len() {
-            let (from, position) = (
-                self.written - self.cached_from,
-                (self.written * SIZE) as u64,
-            );
+            let from = self.written - self.cached_from;
+            let position = (self.written * SIZE) as u64;
             let bytes = self.cache[from..].concat();
             fs::write_at(&*self.writable()?, self.path(), &bytes, position)?;
             self.written = self.len();

@@ -149,7 +149,8 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
     let paths: Arc<[PathBuf]> = paths.iter().map(|path| path.as_ref().to_owned()).collect();
     let next = Arc::new(AtomicUsize::new(0));
     let work = {
-        let (paths, sender) = (Arc::clone(&paths), sender);
+        let paths = Arc::clone(&paths);
+        let sender = sender;
         move || {
             while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let _ = sender.send(sync_if_exists(path));
@@ -591,7 +592,8 @@ pub(super) fn copy_range(
     to: &Path,
 ) -> Result<File, StorageError> {
     const COPY_CHUNK_BYTES: u64 = 1 << 20;
-    let (target, mut buffer) = (open_or_create(to)?, Vec::new());
+    let target = open_or_create(to)?;
+    let mut buffer = Vec::new();
     for position in bytes.clone().step_by(COPY_CHUNK_BYTES as usize) {
         buffer.resize(COPY_CHUNK_BYTES.min(bytes.end - position) as usize, 0);
         let read = match read_at(source, from, &mut buffer, position) {

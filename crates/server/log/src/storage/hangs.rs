@@ -113,7 +113,8 @@ impl HangWatchdog {
     pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> HangReport {
         let before = std::mem::take(&mut self.threads);
         for thread in calls::threads() {
-            let (call, step) = (thread.calls.current(), thread.steps.current());
+            let call = thread.calls.current();
+            let step = thread.steps.current();
             if call.is_some() || step.is_some() {
                 let known = before
                     .iter()
@@ -131,7 +132,8 @@ impl HangWatchdog {
             has_call: self.threads.iter().any(|seen| seen.call.number.is_some()),
             ..HangReport::default()
         };
-        let (mut held_up_ms, mut slowest_ms) = (vec![0; self.dirs.len()], vec![0; self.dirs.len()]);
+        let mut held_up_ms = vec![0; self.dirs.len()];
+        let mut slowest_ms = vec![0; self.dirs.len()];
         for seen in self
             .threads
             .iter()
@@ -233,10 +235,8 @@ impl HangWatchdog {
 impl WatchedDir {
     /// Updates the directory's health, and returns whether it has just become unresponsive.
     fn update(&mut self, is_stalled: bool, is_slow: bool, passed_ms: u64) -> bool {
-        let (is_new, dir) = (
-            is_slow && self.health.unresponsive_ms() == 0,
-            self.path.display(),
-        );
+        let is_new = is_slow && self.health.unresponsive_ms() == 0;
+        let dir = self.path.display();
         self.quiet_ms = if is_slow {
             0
         } else {
@@ -281,10 +281,8 @@ mod tests {
     fn fixture() -> Fixture {
         let root = tempfile::tempdir().expect("a directory");
         // One directory name is deliberately a prefix of the other.
-        let (dirs, health_by_dir) = (
-            ["data-1", "data"].map(|name| root.path().join(name)),
-            <[Arc<DirHealth>; 2]>::default(),
-        );
+        let dirs = ["data-1", "data"].map(|name| root.path().join(name));
+        let health_by_dir = <[Arc<DirHealth>; 2]>::default();
         dirs.iter()
             .for_each(|dir| fs::create_dir_all(dir).expect("created"));
         let file = dirs[0].join("file");
@@ -316,7 +314,8 @@ mod tests {
         calls::step(|| {
             let _call = calls::Call::begin_read(&file);
             let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.check_after_ms(ms));
-            let (sound, stalled) = ((false, true), (true, true));
+            let sound = (false, true);
+            let stalled = (true, true);
             assert_eq!(
                 seen,
                 [sound, sound, stalled, stalled, stalled, (true, false)]
@@ -371,7 +370,8 @@ mod tests {
                 .expect("it runs")
                 .success()
         );
-        let (path, (ended, end)) = (pipe.clone(), mpsc::channel());
+        let path = pipe.clone();
+        let (ended, end) = mpsc::channel();
         // Simulate a hang: opening a FIFO blocks until its other end is opened.
         std::thread::spawn(move || ended.send(fs::sync_path(&path)));
         let is_in_call = |thread: &Arc<calls::Thread>| {

@@ -298,10 +298,12 @@ mod tests {
 
     #[test]
     fn the_fast_path_accepts_only_what_streaming_accepts() {
-        let (inflaters, mut random) = (InflaterPool::default(), Random::new(23));
+        let inflaters = InflaterPool::default();
+        let mut random = Random::new(23);
         for codec in CODECS {
             let whole = batch(codec, 5, 20);
-            let (mut surveyed, mut refused) = (0, 0);
+            let mut surveyed = 0;
+            let mut refused = 0;
             for _ in 0..2000 {
                 let mut payload = whole[BATCH_OVERHEAD..].to_vec();
                 let at = random.below(payload.len() as u64) as usize;

@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn an_urgent_job_overtakes_the_waiting_ones() {
-        let (pool, (sender, order)) = (IoPool::<1>::default(), mpsc::channel());
+        let pool = IoPool::<1>::default();
+        let (sender, order) = mpsc::channel();
         let (release, released) = mpsc::channel::<()>();
         let started = sender.clone();
         pool.submit(Box::new(move || {
@@ -142,14 +143,13 @@ mod tests {
 
     #[test]
     fn blocked_jobs_take_a_bounded_number_of_threads_and_all_run_later() {
-        let (pool, disk, (sender, finished)) = (
-            ReadPool::default(),
-            Arc::new(Mutex::new(())),
-            mpsc::channel(),
-        );
+        let pool = ReadPool::default();
+        let disk = Arc::new(Mutex::new(()));
+        let (sender, finished) = mpsc::channel();
         let hang = disk.lock();
         for _ in 0..100 {
-            let (disk, sender) = (Arc::clone(&disk), sender.clone());
+            let disk = Arc::clone(&disk);
+            let sender = sender.clone();
             pool.submit(Box::new(move || {
                 drop(disk.lock());
                 sender.send(()).expect("received");

@@ -100,8 +100,9 @@ pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
 pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedLog, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
-    let (unsynced_snapshots, recovered, recovered_producers) =
-        (RefCell::default(), RefCell::default(), RefCell::default());
+    let unsynced_snapshots = RefCell::default();
+    let recovered = RefCell::default();
+    let recovered_producers = RefCell::default();
     let mut unsynced_tail = UnsyncedTail::from_files(&found);
     // A killed process may not have synced the marker.
     unsynced_tail.is_durable = options.had_clean_shutdown;
@@ -192,10 +193,8 @@ impl LogLoader<'_> {
         } else {
             &self.found
         };
-        let (topic_partition, expiration_ms) = (
-            self.options.topic_partition.clone(),
-            self.options.producer_id_expiration_ms,
-        );
+        let topic_partition = self.options.topic_partition.clone();
+        let expiration_ms = self.options.producer_id_expiration_ms;
         Ok(ProducerState::with_snapshots(
             self.dir(),
             topic_partition,
@@ -256,7 +255,8 @@ impl LogLoader<'_> {
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
             // The segment was recovered, or ends with a whole batch or with unreadable ones.
-            let ((mut end, position), synced_end) = (last.read_end()?, self.options.recovery_point);
+            let (mut end, position) = last.read_end()?;
+            let synced_end = self.options.recovery_point;
             let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
             if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
                 // The log end offset cannot be determined.
@@ -534,7 +534,8 @@ impl LogLoader<'_> {
     /// an interrupted deletion, the index is removed before the `.deleted` files. A synced segment
     /// with successors was lost: it gets an empty file, which is [`damage`], so no reader skips it.
     fn handle_orphan_indexes(&self) -> Result<Vec<PathBuf>, StorageError> {
-        let (bases, mut has_changed) = (segment_base_offsets(&self.found), false);
+        let bases = segment_base_offsets(&self.found);
+        let mut has_changed = false;
         let is_swapping = self
             .found
             .iter()
@@ -619,7 +620,9 @@ impl LogLoader<'_> {
 
     /// Removes temporary files, completes interrupted swaps, and returns the new file listing.
     fn finish_swaps(&self, found: Vec<PathBuf>) -> Result<Vec<PathBuf>, StorageError> {
-        let (mut cleaned, mut swaps, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        let mut cleaned = Vec::new();
+        let mut swaps = Vec::new();
+        let mut others = Vec::new();
         let mut has_deleted = false;
         for path in found {
             match file_name(&path) {
@@ -651,7 +654,8 @@ impl LogLoader<'_> {
             fs::sync_dir(self.dir())?;
         }
         cleaned.iter().try_for_each(|path| fs::remove_file(path))?;
-        let (mut first, mut end) = (i64::MAX, i64::MIN);
+        let mut first = i64::MAX;
+        let mut end = i64::MIN;
         for path in &swaps {
             let name = file_name(path);
             if let (Some(base_offset), true) = (base_offset_of(path), name.ends_with(".log.swap")) {
@@ -861,7 +865,8 @@ impl LogLoader<'_> {
                 }
                 Ok::<_, StorageError>(aside)
             };
-            let (offset, aside) = (cut.offset, keep()?);
+            let offset = cut.offset;
+            let aside = keep()?;
             let what = format_args!(
                 "(unrecoverable): truncating the log at offset {offset}, and keeping the rest in \
                  {}",

@@ -233,8 +233,9 @@ impl LogDirs {
             Some(path) => Some(open_dir(path, &options)?.0),
             None => None,
         };
-        let (mut dirs, mut clusters, mut broker_epochs) =
-            (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut dirs = Vec::new();
+        let mut clusters = BTreeSet::new();
+        let mut broker_epochs = BTreeSet::new();
         let mut replicated_times = Vec::new();
         for path in &options.dirs {
             match open_dir(path, &options) {
@@ -712,7 +713,8 @@ impl LogDirs {
 /// Validates the `meta.properties` of all readable directories. Runs before locking, so that
 /// another node's directories are not modified. Source: `MetaPropertiesEnsemble.verify`.
 fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
-    let (mut cluster, mut ids) = (None::<(String, &Path)>, BTreeMap::new());
+    let mut cluster = None::<(String, &Path)>;
+    let mut ids = BTreeMap::new();
     for path in options.dirs.iter().chain(&options.metadata_only_dir) {
         if MetaProperties::is_of_zookeeper(path) {
             return Err(OpenError::OfZooKeeper { path: path.clone() });
@@ -723,7 +725,8 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
         };
         let inconsistent = |text: String| Err(OpenError::Inconsistent(text));
         if properties.node_id != options.node_id {
-            let (found, wanted) = (properties.node_id, options.node_id);
+            let found = properties.node_id;
+            let wanted = options.node_id;
             return inconsistent(format!(
                 "stored node id {found} doesn't match node.id {wanted} in {}",
                 path.display()
@@ -732,7 +735,9 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
         match &cluster {
             Some((id, _)) if *id == properties.cluster_id => {}
             Some((id, first)) => {
-                let (found, first, path) = (properties.cluster_id, first.display(), path.display());
+                let found = properties.cluster_id;
+                let first = first.display();
+                let path = path.display();
                 return inconsistent(format!(
                     "cluster id {found} in {path} differs from {id} in {first}"
                 ));

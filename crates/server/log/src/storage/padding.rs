@@ -111,7 +111,8 @@ mod tests {
     fn an_active_log_is_padded() {
         let fixture = Fixture::new(LogConfig::default());
         let log = padded_log(&fixture);
-        let (size, file_size) = (log.size_bytes(), file_sizes(&log)[0]);
+        let size = log.size_bytes();
+        let file_size = file_sizes(&log)[0];
         assert!(
             file_size > size && file_size.is_multiple_of(ALIGNMENT_BYTES),
             "{size} {file_size}"
@@ -145,7 +146,8 @@ mod tests {
             if is_flushed {
                 log.flush().expect("flushed");
             }
-            let (size, recovery_point) = (log.size_bytes(), log.recovery_point());
+            let size = log.size_bytes();
+            let recovery_point = log.recovery_point();
             assert!(file_sizes(&log)[0] > size);
             drop(log);
             let again = Log::open(crate::storage::log::LogOptions {

@@ -32,7 +32,8 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
         )
     };
     let text = String::from_utf8(content).map_err(|_| malformed())?;
-    let (mut version, mut topic_id) = (None, None);
+    let mut version = None;
+    let mut topic_id = None;
     for line in text.lines() {
         let (key, value) = line.split_once(": ").ok_or_else(malformed)?;
         match key {
@@ -86,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_truncated_file_is_tolerated_only_in_an_empty_log() {
-        let (dir, whole) = (fs::faults::dir_in_memory(), content(Uuid::from_u128(5)));
+        let dir = fs::faults::dir_in_memory();
+        let whole = content(Uuid::from_u128(5));
         for len in 0..whole.len() {
             fs::write(&dir.path().join(PARTITION_METADATA), &whole[..len]).expect("written");
             assert_eq!(read(dir.path()).expect("read"), None);

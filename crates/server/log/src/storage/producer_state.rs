@@ -508,7 +508,8 @@ impl ProducerState {
             self.fill(offset, producers);
             return Ok(());
         }
-        (self.last_snapshot_offset, self.map_end_offset) = (log_start_offset, log_start_offset);
+        self.last_snapshot_offset = log_start_offset;
+        self.map_end_offset = log_start_offset;
         Ok(())
     }
 
@@ -525,7 +526,8 @@ impl ProducerState {
             }
             self.producers.insert(producer_id, entry);
         }
-        (self.last_snapshot_offset, self.map_end_offset) = (offset, offset);
+        self.last_snapshot_offset = offset;
+        self.map_end_offset = offset;
     }
 
     /// Fills an empty state from the content of the snapshot at `offset`.
@@ -583,7 +585,8 @@ impl ProducerState {
         for offset in std::mem::take(&mut self.snapshots) {
             fs::remove_file(&self.snapshot_path(offset))?;
         }
-        (self.last_snapshot_offset, self.map_end_offset) = (0, offset);
+        self.last_snapshot_offset = 0;
+        self.map_end_offset = offset;
         Ok(())
     }
 

@@ -64,8 +64,8 @@ impl Marker {
         let json: Value = serde_json::from_slice(&fs::read(&entry.join(MARKER_FILE)).ok()?).ok()?;
         let epoch = |name: &str| i32::try_from(json[name].as_i64()?).ok();
         let replaced = || {
-            let (verified_epoch, committed_epoch) =
-                (epoch("verifiedEpoch")?, epoch("committedEpoch")?);
+            let verified_epoch = epoch("verifiedEpoch")?;
+            let committed_epoch = epoch("committedEpoch")?;
             Some(ReplacedReplica {
                 verified_epoch,
                 committed_epoch,

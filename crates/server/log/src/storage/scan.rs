@@ -144,11 +144,10 @@ impl<'a> ReadWindow<'a> {
         let mut bad = self
             .known_bad
             .and_then(|known| known.first_overlapping(bytes.clone()));
-        let (position, end) = (
-            bytes.start,
-            bad.as_ref()
-                .map_or(bytes.end, |bad| bad.start.max(bytes.start)),
-        );
+        let position = bytes.start;
+        let end = bad
+            .as_ref()
+            .map_or(bytes.end, |bad| bad.start.max(bytes.start));
         match self.read(position, (end - position) as usize) {
             // Reread block by block, to locate the bad block and to retry transient errors.
             Err(error) if error.is_unreadable() => {
@@ -168,7 +167,9 @@ impl<'a> ReadWindow<'a> {
                         break;
                     }
                 }
-                (self.start, self.held, self.buffer) = (position, 0..content.len(), content);
+                self.start = position;
+                self.held = 0..content.len();
+                self.buffer = content;
             }
             read => read?,
         }
@@ -177,7 +178,8 @@ impl<'a> ReadWindow<'a> {
     }
 
     fn read(&mut self, position: u64, len: usize) -> Result<(), StorageError> {
-        (self.start, self.held) = (position, 0..0);
+        self.start = position;
+        self.held = 0..0;
         if len == 0 {
             return Ok(());
         }

@@ -109,7 +109,8 @@ impl TxnIndex {
     ///
     /// [`EntryFile::partition_point`] skips unreadable entries, which would hide their aborts.
     fn count_below(&mut self, offset: i64) -> Result<usize, StorageError> {
-        let (mut low, mut high) = (0, self.file.len());
+        let mut low = 0;
+        let mut high = self.file.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.entry(middle)?.last_offset < offset {

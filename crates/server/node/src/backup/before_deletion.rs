@@ -34,7 +34,8 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
     {
         return;
     }
-    let (image, mut by_leader) = (broker.image(), BTreeMap::<i32, BTreeSet<String>>::new());
+    let image = broker.image();
+    let mut by_leader = BTreeMap::<i32, BTreeSet<String>>::new();
     let names = request
         .topic_names
         .iter()
@@ -128,7 +129,8 @@ async fn upload(
     topics: &BTreeSet<String>,
     limit: Duration,
 ) -> Result<(), String> {
-    let (mut tiered, mut compacted) = (Vec::new(), Vec::new());
+    let mut tiered = Vec::new();
+    let mut compacted = Vec::new();
     for partition in backup_loop.broker.replicas.partitions() {
         if topics.contains(&partition.topic_partition().topic)
             && let Ok(log) = partition

@@ -57,7 +57,8 @@ impl ShutdownBackup {
     /// Runs the upload step in at most half the timeout. Returns `None` if no backup can follow.
     pub(crate) async fn prepare(broker: &Arc<Broker>) -> Option<ShutdownBackup> {
         let backup_loop = BackupLoop::from_broker(broker)?;
-        let (limit, begun) = (backup_loop.backups.config.shutdown_timeout, Instant::now());
+        let limit = backup_loop.backups.config.shutdown_timeout;
+        let begun = Instant::now();
         if limit.is_zero() {
             return None;
         }
@@ -76,7 +77,8 @@ impl ShutdownBackup {
         if timeout_at(begun + limit / 2, uploads).await.is_err()
             && let Some(first) = waiting.first()
         {
-            let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
+            let name = first.partition.topic_partition();
+            let others = waiting.len() - 1;
             warn!(
                 "the last records of {name} and of {others} other partitions are not uploaded, \
                  because {TIMEOUT_REASON}"
@@ -112,7 +114,8 @@ impl ShutdownBackup {
         self.backup_loop.load_tails().await?;
         let due = self.extend_tails().await;
         let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
-        let (now_ms, broker) = (ends?, &self.backup_loop.broker);
+        let now_ms = ends?;
+        let broker = &self.backup_loop.broker;
         logs?;
         cluster::write_shutdown_marker(
             &self.backup_loop.store,
@@ -128,7 +131,8 @@ impl ShutdownBackup {
     async fn store_metadata_and_checkpoint(&self) -> Result<i64, String> {
         let backup_loop = &self.backup_loop;
         let broker = &backup_loop.broker;
-        let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
+        let id = broker.node_id();
+        let now_ms = broker.clock.now_ms();
         // Records above the high watermark may be acknowledged too, and the next start commits
         // them.
         let present = backup_loop
@@ -163,11 +167,9 @@ impl ShutdownBackup {
 
     /// Returns the leader epoch for a partition's final backup, or `None` if leadership moved.
     fn epoch_of(&self, partition: &Partition) -> Option<i32> {
-        let (id, name, now) = (
-            self.backup_loop.broker.node_id(),
-            partition.topic_partition(),
-            partition.registration(),
-        );
+        let id = self.backup_loop.broker.node_id();
+        let name = partition.topic_partition();
+        let now = partition.registration();
         // A broker that was the last leader in an earlier run may have lost records since.
         let before = self.before.topics.partition(&name.topic, name.partition);
         let has_just_ended =
@@ -179,11 +181,9 @@ impl ShutdownBackup {
 
     /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
     async fn extend_tails(&self) -> Vec<(Arc<Partition>, Arc<Log>)> {
-        let (tails, now_ms, mut due) = (
-            &self.backup_loop.backups.tails,
-            self.backup_loop.broker.clock.now_ms(),
-            Vec::new(),
-        );
+        let tails = &self.backup_loop.backups.tails;
+        let now_ms = self.backup_loop.broker.clock.now_ms();
+        let mut due = Vec::new();
         for (partition, log) in self.backup_loop.map_logs(changed_log).await {
             if !tails
                 .extend(
@@ -202,7 +202,9 @@ impl ShutdownBackup {
 
     /// Backs up these logs, continuing after failures. Returns the first error.
     async fn store_logs(&self, due: Vec<(Arc<Partition>, Arc<Log>)>) -> Result<(), String> {
-        let (mut tasks, mut outcome, mut due) = (JoinSet::new(), Ok(()), due.into_iter());
+        let mut tasks = JoinSet::new();
+        let mut outcome = Ok(());
+        let mut due = due.into_iter();
         loop {
             while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
@@ -210,10 +212,8 @@ impl ShutdownBackup {
                 let Some(leader_epoch) = self.epoch_of(&partition) else {
                     continue;
                 };
-                let (backup_loop, now_ms) = (
-                    Arc::clone(&self.backup_loop),
-                    self.backup_loop.broker.clock.now_ms(),
-                );
+                let backup_loop = Arc::clone(&self.backup_loop);
+                let now_ms = self.backup_loop.broker.clock.now_ms();
                 tasks.spawn(async move {
                     let stored = backup_loop
                         .backups

@@ -115,11 +115,10 @@ fn topics_fingerprint(image: &MetadataImage) -> i64 {
 impl BackupLoop {
     /// Returns `None` if backups are disabled.
     pub(crate) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
-        let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
-        let (of_users, of_coordinators) = (
-            Semaphore::new(MAX_CONCURRENT_LOGS),
-            Semaphore::new(MAX_CONCURRENT_LOGS),
-        );
+        let backups = broker.backups.clone()?;
+        let tiering = broker.tiering.clone()?;
+        let of_users = Semaphore::new(MAX_CONCURRENT_LOGS);
+        let of_coordinators = Semaphore::new(MAX_CONCURRENT_LOGS);
         let store = Store::new(tiering.storage().clone())
             .with_version_retention(backups.config.version_retention_ms);
         Some(Arc::new(BackupLoop {
@@ -187,10 +186,8 @@ impl BackupLoop {
                     .attempt(BackupUnit::Metadata, self.save_metadata())
                     .await;
             }
-            let (wait, topics) = (
-                self.next_delay(stored.is_some()),
-                topics_fingerprint(&image),
-            );
+            let wait = self.next_delay(stored.is_some());
+            let topics = topics_fingerprint(&image);
             sleep(wait.min(MIN_METADATA_INTERVAL)).await;
             // Wake early when topics change: a new topic's segments cannot be restored without its
             // metadata.
@@ -224,7 +221,8 @@ impl BackupLoop {
     pub(super) async fn try_upload_metadata(
         self: &Arc<Self>,
     ) -> Result<Option<(Arc<MetadataImage>, i64)>, String> {
-        let (this, image) = (Arc::clone(self), self.broker.image());
+        let this = Arc::clone(self);
+        let image = self.broker.image();
         let copy = Arc::clone(&image);
         let metadata = spawn_blocking(move || this.metadata_of(&copy))
             .await
@@ -292,19 +290,16 @@ impl BackupLoop {
     }
 
     async fn checkpoints(self: &Arc<Self>) {
-        let (mut stored, mut requests, tails) = (
-            None,
-            self.backups.positions_requested.subscribe(),
-            &self.backups.tails,
-        );
-        let (mut logs, mut checked_at, mut failures) =
-            (LogBackups::default(), Instant::now(), 0_u32);
+        let mut stored = None;
+        let mut requests = self.backups.positions_requested.subscribe();
+        let tails = &self.backups.tails;
+        let mut logs = LogBackups::default();
+        let mut checked_at = Instant::now();
+        let mut failures = 0_u32;
         loop {
-            let (requested, now_ms, schemas_end) = (
-                *requests.borrow_and_update(),
-                self.broker.clock.now_ms(),
-                self.schemas_end(),
-            );
+            let requested = *requests.borrow_and_update();
+            let now_ms = self.broker.clock.now_ms();
+            let schemas_end = self.schemas_end();
             // After repeated failures, another cluster may have used the bucket.
             if self.is_check_due(&mut checked_at) || failures == 2 {
                 stored = None;
@@ -450,7 +445,8 @@ impl BackupLoop {
         self.backups
             .set_waiting_for_txn(led.iter().filter_map(unstable).collect());
         for (name, (partition, mark)) in led {
-            let (this, key) = (Arc::clone(self), (mark.topic_id, name.partition));
+            let this = Arc::clone(self);
+            let key = (mark.topic_id, name.partition);
             if !logs.stored.contains_key(&key) && logs.running.insert(key) {
                 logs.tasks.spawn(boxed(async move {
                     (
@@ -508,7 +504,8 @@ impl BackupLoop {
     }
 
     async fn save_log(&self, partition: &Partition, mark: LogFingerprint) -> Result<(), String> {
-        let (topic, tails) = (&partition.topic_partition().topic, &self.backups.tails);
+        let topic = &partition.topic_partition().topic;
+        let tails = &self.backups.tails;
         let reader = self.tail_readers.acquire().await;
         let Ok(log) = partition.leader_log(mark.leader_epoch) else {
             return Ok(());

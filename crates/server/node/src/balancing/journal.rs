@@ -92,7 +92,8 @@ impl Journal {
 
     /// Records that a replica move completed, or why it was abandoned.
     pub(super) fn end(&mut self, one: Move, problem: Option<String>) {
-        let (now_ms, known) = (self.node.clock.monotonic_ms(), self.begun.remove(&one.name));
+        let now_ms = self.node.clock.monotonic_ms();
+        let known = self.begun.remove(&one.name);
         let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
         match &problem {
             Some(problem) => {
@@ -123,14 +124,14 @@ impl Journal {
 
     /// Publishes the balancer's status after a round.
     pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
-        let (now_ms, mut known) = (
-            self.node.clock.monotonic_ms(),
-            std::mem::take(&mut self.begun),
-        );
+        let now_ms = self.node.clock.monotonic_ms();
+        let mut known = std::mem::take(&mut self.begun);
         for (one, copied) in balancer.running() {
             let mut begun = known.remove(&one.name).unwrap_or_else(|| {
                 if !one.copies.is_empty() {
-                    let (partition, to, reason) = (&one.name, one.destinations(), one.reason);
+                    let partition = &one.name;
+                    let to = one.destinations();
+                    let reason = one.reason;
                     info!(%partition, from = ?one.from, to, bytes = one.bytes(), %reason, "the balancer moves a partition");
                 }
                 StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
@@ -173,7 +174,8 @@ impl Journal {
             .iter()
             .filter(|note| !self.notes.contains(note))
             .for_each(|note| info!("{note}"));
-        (self.advised, self.notes) = (reasons, notes.clone());
+        self.advised = reasons;
+        self.notes = notes.clone();
         self.node.balancer_status.shown().sight = Some(RoundSummary {
             moving: self.begun.values().cloned().collect(),
             planned: planned.iter().take(MAX_LISTED_MOVES).cloned().collect(),

@@ -147,7 +147,8 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     if all.iter().any(hangs) {
         return Vec::new();
     }
-    let (logs, futures) = (log_dirs.logs(), log_dirs.future_replicas());
+    let logs = log_dirs.logs();
+    let futures = log_dirs.future_replicas();
     let quarantine = broker.replicas.retained_quarantine(deletes_strays);
     let describe = |dir: &LogDir| {
         let mut topics: BTreeMap<&str, Vec<ReplicaReport>> = BTreeMap::new();
@@ -172,13 +173,11 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
             .then(|| fs::space(&dir.path).ok())
             .flatten()
             .unwrap_or_default();
-        let (path, topics) = (
-            describe_log_dirs::absolute(&dir.path),
-            topics
-                .into_iter()
-                .map(|(topic, it)| (topic.to_owned(), it))
-                .collect(),
-        );
+        let path = describe_log_dirs::absolute(&dir.path);
+        let topics = topics
+            .into_iter()
+            .map(|(topic, it)| (topic.to_owned(), it))
+            .collect();
         let stray_bytes = quarantine
             .iter()
             .filter(|it| it.path.parent() == Some(&dir.path))

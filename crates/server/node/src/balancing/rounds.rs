@@ -41,7 +41,8 @@ const MIN_REPORTED_BYTES: u64 = 1 << 20;
 const ROUND_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(node: Arc<Node>) {
-    let (mut leader, mut shutdown) = (node.controller.leader(), node.shutdown_signal());
+    let mut leader = node.controller.leader();
+    let mut shutdown = node.shutdown_signal();
     loop {
         let known = leader.borrow_and_update().clone();
         let has_ended = tokio::select! {
@@ -310,16 +311,12 @@ impl BalancerLoop {
         &mut self,
         reports: Arc<BTreeMap<i32, BrokerReport>>,
     ) -> Result<RoundOutput, String> {
-        let (mut balancer, mut meter) = (
-            std::mem::take(&mut self.balancer),
-            std::mem::take(&mut self.meter),
-        );
-        let (image, config, min_isr, now) = (
-            self.node.image(),
-            self.config.clone(),
-            self.node.config().min_insync_replicas,
-            self.now(),
-        );
+        let mut balancer = std::mem::take(&mut self.balancer);
+        let mut meter = std::mem::take(&mut self.meter);
+        let image = self.node.image();
+        let config = self.config.clone();
+        let min_isr = self.node.config().min_insync_replicas;
+        let now = self.now();
         let decided = spawn_blocking(move || {
             let cluster =
                 survey::build_cluster_model((&image, &reports), &config, min_isr, &mut meter, now);
@@ -330,7 +327,8 @@ impl BalancerLoop {
             self.start_over();
             "its plan has failed; please report this with the controller's log"
         })?;
-        (self.balancer, self.meter) = (balancer, meter);
+        self.balancer = balancer;
+        self.meter = meter;
         Ok(round)
     }
 
@@ -415,10 +413,8 @@ impl BalancerLoop {
                 .for_each(|one| self.balancer.on_move_not_sent(&one.name));
             return Vec::new();
         }
-        let (mut refusals, mut orders) = (
-            BTreeMap::<PartitionName, String>::new(),
-            BTreeMap::<i32, Vec<(PartitionName, String)>>::new(),
-        );
+        let mut refusals = BTreeMap::<PartitionName, String>::new();
+        let mut orders = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
             match unthrottled.get(&*one.name.topic) {
                 Some(why) => {

@@ -98,10 +98,8 @@ fn partitions(
             .into_iter()
             .any(|list| throttle_markers::is_wildcard(value(list)))
             .then_some(Cause::ThrottlesAll);
-        let (name, is_excluded) = (
-            Arc::<str>::from(topic.name.as_str()),
-            config.excludes(&topic.name),
-        );
+        let name = Arc::<str>::from(topic.name.as_str());
+        let is_excluded = config.excludes(&topic.name);
         let min_isr = value("min.insync.replicas")
             .parse()
             .unwrap_or(default_min_isr);

@@ -111,7 +111,9 @@ pub(super) fn changes(
     reports: &BTreeMap<i32, BrokerReport>,
     needs: &ThrottleNeeds<'_>,
 ) -> (Throttles, Vec<String>) {
-    let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
+    let mut changes = Throttles::default();
+    let mut rates = BTreeSet::new();
+    let mut notes = Vec::new();
     for one in needs
         .moves
         .iter()
@@ -170,10 +172,8 @@ pub(super) fn changes(
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let (own, foreign) = (
-            present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK),
-            present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK),
-        );
+        let own = present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK);
+        let foreign = present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK);
         let is_in_file =
             name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file

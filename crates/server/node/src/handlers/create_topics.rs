@@ -59,11 +59,9 @@ pub(crate) async fn handle(
             .check(DescribeConfigs, Resource::topic(&topic.name))
         {
             topic.topic_config_error_code = error.code();
-            (
-                topic.num_partitions,
-                topic.replication_factor,
-                topic.configs,
-            ) = (-1, -1, Some(Vec::new()));
+            topic.num_partitions = -1;
+            topic.replication_factor = -1;
+            topic.configs = Some(Vec::new());
         }
     }
     response.topics.extend(denied);

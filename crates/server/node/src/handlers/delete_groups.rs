@@ -31,7 +31,8 @@ pub(crate) async fn handle(
     let denied = broker
         .access(ctx)
         .take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
-    let (mut results, mut groups) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut groups = Vec::new();
     let prepare = |group_id: String| async move {
         (groups::prepare_deletion(broker, &group_id).await, group_id)
     };

@@ -44,7 +44,9 @@ pub(crate) async fn handle(
 ) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
-    let (mut trimmed, mut pending, mut tiered) = (Vec::new(), Vec::new(), Vec::new());
+    let mut trimmed = Vec::new();
+    let mut pending = Vec::new();
+    let mut tiered = Vec::new();
     let mut concerns_backup = false;
     let disk_wait = DiskWait::new(request.timeout_ms);
     for topic in request.topics {

@@ -116,10 +116,8 @@ fn take_denied(
 
 /// Authorizes deletion by name. Reveals that a topic is missing only to clients with DESCRIBE.
 fn check_name(access: Access<'_>, image: &MetadataImage, name: &str) -> Result<(), ErrorCode> {
-    let (visible, deletable) = (
-        access.check(Describe, Resource::topic(name)),
-        access.check(Delete, Resource::topic(name)),
-    );
+    let visible = access.check(Describe, Resource::topic(name));
+    let deletable = access.check(Delete, Resource::topic(name));
     visible?;
     deletable.map_err(|error| {
         if image.topics.topic(name).is_some() {

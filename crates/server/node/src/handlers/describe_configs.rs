@@ -16,7 +16,8 @@ pub(crate) async fn handle(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let image = node.image();
-    let (mut results, mut denied) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut denied = Vec::new();
     for resource in request.resources {
         match node.access(ctx).check_configs(
             DescribeConfigs,

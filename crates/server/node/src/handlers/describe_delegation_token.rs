@@ -55,7 +55,9 @@ fn list(
             .as_ref()
             .is_none_or(|owners| token_principals(token).any(|party| owners.contains(party)))
     };
-    let (client, access, image) = (ctx.principal.to_string(), node.access(ctx), node.image());
+    let client = ctx.principal.to_string();
+    let access = node.access(ctx);
+    let image = node.image();
     let is_visible = |token: &DelegationToken| {
         token_principals(token).any(|party| *party == client)
             || access.may(

@@ -74,7 +74,8 @@ async fn describe(
     access.check(Describe, Resource::group(&group.group_id))?;
     let image = broker.image();
     let mut wanted: BTreeMap<Uuid, (String, Vec<i32>)> = BTreeMap::new();
-    let (mut unknown, mut denied) = (Vec::new(), Vec::new());
+    let mut unknown = Vec::new();
+    let mut denied = Vec::new();
     match group.topics {
         None => {
             for (topic_id, partitions) in broker

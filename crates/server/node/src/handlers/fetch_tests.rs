@@ -84,8 +84,8 @@ impl Leader {
     }
 
     fn publish(&self, record: impl Into<MetadataRecord>) {
-        let (replicas, record): (_, MetadataRecord) =
-            (&self.server.broker().replicas, record.into());
+        let replicas = &self.server.broker().replicas;
+        let record: MetadataRecord = record.into();
         let mut delta = MetadataDelta::new(replicas.image());
         delta.replay(&record).expect("a valid record");
         let image = Arc::new(delta.apply(Provenance::default()));
@@ -408,11 +408,9 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
         leader: FOLLOWER,
         ..change(1)
     });
-    let (replicas, isr, directories) = (
-        Some(vec![FOLLOWER]),
-        Some(vec![FOLLOWER]),
-        Some(vec![Uuid::ZERO]),
-    );
+    let replicas = Some(vec![FOLLOWER]);
+    let isr = Some(vec![FOLLOWER]);
+    let directories = Some(vec![Uuid::ZERO]);
     leader.publish(PartitionChangeRecord {
         leader: FOLLOWER,
         replicas,
@@ -585,7 +583,8 @@ async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leade
 async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
     let leader = Leader::start().await;
     let [mut follower, _] = leader.sessions().await;
-    let (broker, id) = (follower.broker, follower.id);
+    let broker = follower.broker;
+    let id = follower.id;
     let hurry = || {
         let (ctx, hurried) = Session {
             broker,

@@ -50,7 +50,8 @@ pub(crate) async fn handle(
         Ok(pattern) => pattern,
         Err(_) => return failed(ErrorCode::InvalidRegularExpression),
     };
-    let (mut states, mut unknown_state_filters) = (None, Vec::new());
+    let mut states = None;
+    let mut unknown_state_filters = Vec::new();
     if !request.state_filters.is_empty() {
         let states = states.insert(std::collections::BTreeSet::new());
         for name in request.state_filters {

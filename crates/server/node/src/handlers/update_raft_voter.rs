@@ -56,10 +56,8 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
             ErrorCode::UnknownLeaderEpoch
         });
     }
-    let (min, max) = (
-        request.kraft_version_feature.min_supported_version,
-        request.kraft_version_feature.max_supported_version,
-    );
+    let min = request.kraft_version_feature.min_supported_version;
+    let max = request.kraft_version_feature.max_supported_version;
     let is_valid = request.voter_id >= 0
         && !request.voter_directory_id.is_zero()
         && !request.listeners.is_empty()

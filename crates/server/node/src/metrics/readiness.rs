@@ -28,7 +28,8 @@ pub(super) fn unready_reason(node: &Node) -> Option<String> {
 
 fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<String> {
     let own = image.cluster.broker(broker_id);
-    let (mut behind, mut offline) = (0, 0);
+    let mut behind = 0;
+    let mut offline = 0;
     for partition in image
         .topics
         .iter()
@@ -85,7 +86,8 @@ mod tests {
             topic_id,
             ..Default::default()
         };
-        let (isr, adding_replicas) = (isr.to_vec(), adding.to_vec());
+        let isr = isr.to_vec();
+        let adding_replicas = adding.to_vec();
         let partition = PartitionRecord {
             topic_id,
             replicas: vec![1, 2, 3],

@@ -74,7 +74,8 @@ pub(crate) async fn open(
     is_alone: bool,
 ) -> Result<(Vec<BoundListener<ReservedSocket>>, Ports), StartError> {
     let config = configs.static_config();
-    let (mut bound, mut ports) = (Vec::new(), Ports::new());
+    let mut bound = Vec::new();
+    let mut ports = Ports::new();
     for endpoint in &config.listeners {
         let security = match authentication
             .secure_listener(endpoint, &configs.current())

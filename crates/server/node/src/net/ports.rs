@@ -116,7 +116,8 @@ impl ChildPorts {
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
         };
-        let (mut ports, mut sockets) = (Vec::new(), Vec::new());
+        let mut ports = Vec::new();
+        let mut sockets = Vec::new();
         for _ in 0..count {
             let opened = open(host.trim_matches(['[', ']']), 0, options).await?;
             ports.push(opened[0].local_addr()?.port());

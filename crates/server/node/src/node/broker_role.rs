@@ -86,8 +86,8 @@ impl BrokerParts {
         tiering: Option<TieringConfig>,
         mut random: Random,
     ) -> BrokerParts {
-        let (dynamic_config, clock): (&Arc<DynamicConfig>, &Arc<dyn Clock>) =
-            (node.dynamic_config(), node.clock());
+        let dynamic_config: &Arc<DynamicConfig> = node.dynamic_config();
+        let clock: &Arc<dyn Clock> = node.clock();
         let log_configs = {
             let dynamic_config = Arc::clone(dynamic_config);
             Box::new(move |image: &MetadataImage, topic: &str| {
@@ -140,10 +140,8 @@ impl BrokerParts {
             Arc::clone(&producer_ids),
             Arc::clone(&inter_broker),
         ));
-        let (max_bytes, has_subscriptions) = (
-            config.long("telemetry.max.bytes"),
-            Arc::clone(&node.has_telemetry_subscriptions),
-        );
+        let max_bytes = config.long("telemetry.max.bytes");
+        let has_subscriptions = Arc::clone(&node.has_telemetry_subscriptions);
         let telemetry = Arc::new(Telemetry::new(
             max_bytes,
             Arc::clone(clock),
@@ -363,7 +361,8 @@ fn cordoned_directories(
     dynamic_config: &Arc<DynamicConfig>,
     log_dirs: &Arc<LogDirs>,
 ) -> CordonedDirectories {
-    let (dynamic_config, log_dirs) = (Arc::clone(dynamic_config), Arc::clone(log_dirs));
+    let dynamic_config = Arc::clone(dynamic_config);
+    let log_dirs = Arc::clone(log_dirs);
     Box::new(move || {
         let config = dynamic_config.current();
         log_dirs

@@ -41,7 +41,8 @@ pub(super) fn previous_broker_epoch(
     image: &MetadataImage,
     broker_id: i32,
 ) -> i64 {
-    let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
+    let epoch = log_dirs.previous_broker_epoch();
+    let present = log_dirs.directories();
     if epoch < 0 && !log_dirs.has_offline_directory() && log_dirs.logs().is_empty() {
         return EMPTY_BROKER_EPOCH;
     }
@@ -424,7 +425,8 @@ mod tests {
             &first,
             &after(&first, NoOpRecord::default().into())
         ));
-        let (replicas, directories) = (vec![1], vec![directory::UNASSIGNED]);
+        let replicas = vec![1];
+        let directories = vec![directory::UNASSIGNED];
         let partition = PartitionRecord {
             topic_id,
             partition_id: 0,
@@ -464,13 +466,11 @@ mod tests {
         batch
             .append(1, None, Some(b"value"), &[])
             .expect("a small record");
-        let (batch, config) = (
-            batch.finish().expect("a batch"),
-            LogConfig {
-                segment_bytes: 100,
-                ..Default::default()
-            },
-        );
+        let batch = batch.finish().expect("a batch");
+        let config = LogConfig {
+            segment_bytes: 100,
+            ..Default::default()
+        };
         let log = log_dirs
             .create(
                 &TopicPartition::new("t", 0),

@@ -46,7 +46,8 @@ impl DiskWatchdog {
         followers: Arc<FollowerConnections>,
         limit_ms: u64,
     ) -> std::io::Result<DiskWatchdog> {
-        let ((running, ended), (giving_up, given_up)) = (mpsc::channel(), watch::channel(()));
+        let (running, ended) = mpsc::channel();
+        let (giving_up, given_up) = watch::channel(());
         let is_stopping = Arc::<AtomicBool>::default();
         let watcher = Watcher {
             watch: HangWatchdog::new(log_dirs.health_by_dir()),
@@ -120,7 +121,8 @@ struct Watcher {
 
 impl Watcher {
     fn run(mut self, ended: &mpsc::Receiver<()>) {
-        let (mut interval_ms, mut alarm_left_ms) = (IDLE_INTERVAL_MS, 0_u64);
+        let mut interval_ms = IDLE_INTERVAL_MS;
+        let mut alarm_left_ms = 0_u64;
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms))
             == Err(mpsc::RecvTimeoutError::Timeout)

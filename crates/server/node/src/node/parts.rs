@@ -401,7 +401,8 @@ mod tests {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
-        let (clock, mut random) = (SystemClock::shared(), Random::new(1));
+        let clock = SystemClock::shared();
+        let mut random = Random::new(1);
         format_if_new(&format_options(&config, &clock), &mut random).expect("formatted");
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(dynamic_config, clock);
@@ -436,7 +437,8 @@ mod tests {
             send_request(node, &options.registration_request(2), 4)
                 .await
                 .expect("served");
-        let (broker_epoch, current_metadata_offset) = (response.broker_epoch, i64::MAX);
+        let broker_epoch = response.broker_epoch;
+        let current_metadata_offset = i64::MAX;
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: 2,
             broker_epoch,

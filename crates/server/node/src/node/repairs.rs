@@ -51,9 +51,12 @@ struct Failure {
 }
 
 pub(super) async fn run(broker: Arc<Broker>) {
-    let (mut shutdown, mut discoveries) = (broker.shutdown_signal(), damage::subscribe_to_damage());
+    let mut shutdown = broker.shutdown_signal();
+    let mut discoveries = damage::subscribe_to_damage();
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPAIRS));
-    let (mut tasks, mut running, mut due) = (JoinSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeSet::new();
+    let mut due = BTreeSet::new();
     // Loading the logs may already have found damage.
     discoveries.mark_changed();
     let log_dirs = Arc::clone(broker.replicas.log_dirs());
@@ -72,7 +75,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
         // Keep a partition queued while its repair task runs, because that task may miss new
         // corruption.
         for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
-            let (broker, permits) = (Arc::clone(&broker), Arc::clone(&permits));
+            let broker = Arc::clone(&broker);
+            let permits = Arc::clone(&permits);
             tasks.spawn(boxed(async move {
                 repair_with_retries(&broker, &topic_partition, &permits).await;
                 topic_partition
@@ -88,9 +92,11 @@ async fn repair_with_retries(
     topic_partition: &TopicPartition,
     permits: &Semaphore,
 ) {
-    let (mut shutdown, repairs) = (broker.shutdown_signal(), &broker.replicas.host().repairs);
-    let (mut failures, mut failing_since, mut hand_over_at) =
-        (0, None, Instant::now() + LEADER_HANDOVER_DELAY);
+    let mut shutdown = broker.shutdown_signal();
+    let repairs = &broker.replicas.host().repairs;
+    let mut failures = 0;
+    let mut failing_since = None;
+    let mut hand_over_at = Instant::now() + LEADER_HANDOVER_DELAY;
     loop {
         let may_mix =
             failing_since.is_some_and(|since: Instant| since.elapsed() >= MERGE_DAMAGED_LOGS_DELAY);
@@ -113,7 +119,8 @@ async fn repair_with_retries(
         let failure = match outcome {
             Ok(Ok(false)) => return,
             Ok(Ok(true)) => {
-                (failures, failing_since) = (0, None);
+                failures = 0;
+                failing_since = None;
                 continue;
             }
             Ok(Err(failure)) => failure,
@@ -123,7 +130,8 @@ async fn repair_with_retries(
             },
         };
         if failing_since.is_none() {
-            let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+            let broker = Arc::clone(broker);
+            let topic_partition = topic_partition.clone();
             spawn_blocking(move || {
                 broker
                     .replicas
@@ -146,11 +154,9 @@ async fn repair_with_retries(
         }
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
         if failing >= ABANDON_HOLES_DELAY {
-            let (broker, name, has_no_source) = (
-                Arc::clone(broker),
-                topic_partition.clone(),
-                failure.has_no_source,
-            );
+            let broker = Arc::clone(broker);
+            let name = topic_partition.clone();
+            let has_no_source = failure.has_no_source;
             let _ =
                 spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
         }
@@ -179,7 +185,8 @@ async fn transfer_leadership(
     else {
         return;
     };
-    let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
+    let asking = Arc::clone(broker);
+    let asked = Arc::clone(&partition);
     if Instant::now() >= *not_before
         && spawn_blocking(move || has_better_leader(&asking, &asked))
             .await
@@ -359,7 +366,8 @@ fn try_each_source_first(
     sources: &[&dyn Source],
     repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>,
 ) -> Result<(), RepairError> {
-    let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
+    let mut sources = sources.to_vec();
+    let mut outcome = Ok(());
     for _ in 0..sources.len() {
         match repair(&sources) {
             Err(RepairError::NoSource(_)) if outcome.is_err() => {}
@@ -420,7 +428,8 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
 
 /// Returns operator advice for records that are lost on all replicas.
 fn data_loss_advice(log: &Log, last: &Damage) -> String {
-    let (name, dir) = (log.topic_partition(), log.dir());
+    let name = log.topic_partition();
+    let dir = log.dir();
     let meanwhile = match topic_name::is_internal(&name.topic) {
         true => "Its coordinator cannot load it".to_owned(),
         false => format!("Consumers can go on at offset {}", last.offsets.end),

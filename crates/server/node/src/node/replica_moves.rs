@@ -127,7 +127,8 @@ async fn run_blocking<T: Send + 'static>(
     topic_partition: &TopicPartition,
     work: impl FnOnce(&Broker, &TopicPartition) -> Result<T, MoveError> + Send + 'static,
 ) -> Result<T, String> {
-    let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+    let broker = Arc::clone(broker);
+    let topic_partition = topic_partition.clone();
     let done = spawn_blocking(move || work(&broker, &topic_partition)).await;
     done.map_err(|failure| failure.to_string())?
         .map_err(|failure| failure.to_string())

@@ -40,7 +40,8 @@ fn a_stuck_broker_is_fenced_while_its_controller_and_probes_answer() {
     let dir = tempfile::tempdir().expect("a directory");
     let reserved = runtime.block_on(ChildPorts::reserve("127.0.0.1", 2));
     let reserved = reserved.expect("free ports");
-    let (controller_port, metrics_port) = (reserved.ports[0], reserved.ports[1]);
+    let controller_port = reserved.ports[0];
+    let metrics_port = reserved.ports[1];
     let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{controller_port}");
     let properties = [
         ("process.roles", "broker,controller"),

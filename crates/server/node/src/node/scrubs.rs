@@ -26,10 +26,8 @@ pub(super) async fn run(
     config: ScrubConfig,
     initial_delay: Duration,
 ) {
-    let (log_dirs, repairs) = (
-        Arc::clone(broker.replicas.log_dirs()),
-        &broker.replicas.host().repairs,
-    );
+    let log_dirs = Arc::clone(broker.replicas.log_dirs());
+    let repairs = &broker.replicas.host().repairs;
     let Some(path) = log_dirs
         .directories()
         .get(dir)
@@ -37,10 +35,8 @@ pub(super) async fn run(
     else {
         return;
     };
-    let (mut shutdown, mut requests) = (
-        broker.shutdown_signal(),
-        repairs.scrubs_requested.subscribe(),
-    );
+    let mut shutdown = broker.shutdown_signal();
+    let mut requests = repairs.scrubs_requested.subscribe();
     let mut answers = *requests.borrow();
     if answers > 0 {
         requests.mark_changed();
@@ -54,10 +50,8 @@ pub(super) async fn run(
         return;
     };
     let step_bytes = (config.bytes_per_second / 10).clamp(STEP_BYTES.0, STEP_BYTES.1);
-    let (mut checkpointed, mut goes_on) = (
-        Instant::now(),
-        scrub.is_running() && config.interval_ms.is_some(),
-    );
+    let mut checkpointed = Instant::now();
+    let mut goes_on = scrub.is_running() && config.interval_ms.is_some();
     loop {
         let until_due_ms = config
             .interval_ms
@@ -70,10 +64,8 @@ pub(super) async fn run(
         let mut next = Instant::now()
             + Duration::from_millis(until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS));
         if goes_on {
-            let (began, is_checkpoint_due) = (
-                Instant::now(),
-                checkpointed.elapsed() >= CHECKPOINT_INTERVAL,
-            );
+            let began = Instant::now();
+            let is_checkpoint_due = checkpointed.elapsed() >= CHECKPOINT_INTERVAL;
             let stepped = spawn_blocking(move || {
                 let bytes = scrub.step(step_bytes);
                 if is_checkpoint_due || !scrub.is_running() {
@@ -84,14 +76,12 @@ pub(super) async fn run(
             let Ok((stepped, bytes)) = stepped.await else {
                 return;
             };
-            (scrub, checkpointed) = (
-                stepped,
-                if is_checkpoint_due {
-                    began
-                } else {
-                    checkpointed
-                },
-            );
+            scrub = stepped;
+            checkpointed = if is_checkpoint_due {
+                began
+            } else {
+                checkpointed
+            };
             repairs.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
             next = began
                 + Duration::from_secs_f64(

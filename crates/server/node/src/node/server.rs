@@ -445,10 +445,8 @@ impl Server {
                     );
                 }
                 // Space may have been freed meanwhile, so only a later failure counts.
-                (due_at_ms, refused) = (
-                    due_at_ms.or(is_due.then_some(now_ms)),
-                    self.metadata_without_space.load(Ordering::Relaxed),
-                );
+                due_at_ms = due_at_ms.or(is_due.then_some(now_ms));
+                refused = self.metadata_without_space.load(Ordering::Relaxed);
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }
@@ -457,7 +455,8 @@ impl Server {
     /// Stops everything in order. When this function returns, all acknowledged records are on disk,
     /// except in a directory that has failed.
     pub async fn shutdown(mut self) {
-        let (disks, config) = (&self.hung_disks, self.node.config());
+        let disks = &self.hung_disks;
+        let config = self.node.config();
         disks.begin_shutdown();
         if let Some(broker) = &mut self.broker {
             broker.shutdown(disks).await;
@@ -470,7 +469,8 @@ impl Server {
         if let Some(Err(failure)) = disks.await_unless_hung(None, self.controllers).await {
             error!("accepting connections of other nodes failed: {failure}");
         }
-        let (log_dirs, broker_epoch) = (self.log_dirs, self.node.controller.broker_epoch());
+        let log_dirs = self.log_dirs;
+        let broker_epoch = self.node.controller.broker_epoch();
         // A broker that never registered keeps the epoch of its previous clean shutdown.
         let broker_epoch = if broker_epoch < 0 {
             log_dirs.previous_broker_epoch()
@@ -582,7 +582,8 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
         .map(|dir| dir.join(METADATA_DIR));
     match misplaced.into_iter().find(|path| path.exists()) {
         Some(path) => {
-            let (path, expected) = (path.display(), config.metadata_log_dir.display());
+            let path = path.display();
+            let expected = config.metadata_log_dir.display();
             refuse(format!(
                 "{path} is a metadata log, but metadata.log.dir is {expected}"
             ))

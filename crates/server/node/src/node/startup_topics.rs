@@ -79,7 +79,9 @@ impl StartupTopics {
                 .flatten()
                 .find(|topic| i32::from(topic.replication_factor) > i32::from(brokers))
         {
-            let (path, name, factor) = (path.display(), &topic.name, topic.replication_factor);
+            let path = path.display();
+            let name = &topic.name;
+            let factor = topic.replication_factor;
             anyhow::bail!(
                 "{path}: topic '{name}' needs {factor} brokers, but this cluster has {brokers}; \
                  remove its replicationFactor, or use --nodes {factor}"

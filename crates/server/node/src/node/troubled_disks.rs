@@ -77,10 +77,8 @@ impl Disk {
 
 /// `metadata_without_space` counts the writes that the metadata log has rejected.
 pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU64>) {
-    let (log_dirs, metadata_dir) = (
-        broker.replicas.log_dirs(),
-        broker.config().metadata_log_dir.clone(),
-    );
+    let log_dirs = broker.replicas.log_dirs();
+    let metadata_dir = broker.config().metadata_log_dir.clone();
     let disk = |(path, health): (PathBuf, _)| Disk {
         has_metadata: path == metadata_dir,
         path,
@@ -89,7 +87,9 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
         metadata_full_checks: 0,
     };
     let mut disks: Vec<Disk> = log_dirs.health_by_dir().into_iter().map(disk).collect();
-    let (mut held_space, mut rejected, mut next_attempt) = (None, 0, Instant::now());
+    let mut held_space = None;
+    let mut rejected = 0;
+    let mut next_attempt = Instant::now();
     loop {
         sleep(INTERVAL).await;
         let was_troubled = disks.iter().any(|disk| disk.is_troubled);
@@ -105,15 +105,16 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
                     &disk.path,
                     std::io::ErrorKind::StorageFull.into(),
                 )));
-                (held_space, disk.metadata_full_checks) =
-                    (None, disk.metadata_full_checks.saturating_add(1));
+                held_space = None;
+                disk.metadata_full_checks = disk.metadata_full_checks.saturating_add(1);
             }
             disk.is_troubled |= disk.is_unusable_for(HAND_OVER_MS);
             if disk.is_troubled
                 && (!disk.health.is_online() || log_dirs.is_writable(&disk.path).await)
             {
                 disk.health.has_space();
-                (disk.is_troubled, disk.metadata_full_checks) = (false, 0);
+                disk.is_troubled = false;
+                disk.metadata_full_checks = 0;
             }
         }
         if was_troubled {

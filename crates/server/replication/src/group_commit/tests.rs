@@ -82,11 +82,9 @@ impl Fixture {
                 .and_then(|it| it.partition(0))
                 .expect("there"),
         );
-        let (dir, name, clock) = (
-            tempfile::tempdir().expect("a directory"),
-            TopicPartition::new("t", 0),
-            SystemClock::shared(),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let name = TopicPartition::new("t", 0);
+        let clock = SystemClock::shared();
         let mut options = LogOptions::new(
             dir.path().join("t-0"),
             name.clone(),
@@ -403,7 +401,8 @@ fn a_fetcher_syncs_only_a_few_new_logs_itself() {
         ..Default::default()
     };
 
-    let (held, mut response) = (last.hold_syncs(), FollowUps::default());
+    let held = last.hold_syncs();
+    let mut response = FollowUps::default();
     for (index, it) in (0..4).rev().zip(&logs) {
         copies.follow((TOPIC, index), Arc::clone(&it.partition), EPOCH);
         copies.take((TOPIC, index), &data, &mut response);

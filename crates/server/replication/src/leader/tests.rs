@@ -136,7 +136,8 @@ fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
 #[test]
 fn the_high_watermark_does_not_advance_under_min_isr() {
     let mut it = Fixture::new(&[1]);
-    (it.log_end_offset, it.min_insync_replicas) = (10, 2);
+    it.log_end_offset = 10;
+    it.min_insync_replicas = 2;
     assert_eq!(it.high_watermark(), None);
 }
 
@@ -224,7 +225,8 @@ fn a_fetch_from_before_a_restart_is_refused() {
 fn a_follower_must_reach_the_leader_epoch() {
     let mut it = Fixture::new(&[1]);
     it.followers.begin_epoch(&[1], 10, true, 1000);
-    (it.log_end_offset, it.high_watermark) = (10, 5);
+    it.log_end_offset = 10;
+    it.high_watermark = 5;
     it.fetch(2, 7).expect("noted");
     it.fetch(2, 7).expect("noted");
     assert!(!it.expand(2));
@@ -236,7 +238,9 @@ fn a_follower_must_reach_the_leader_epoch() {
 fn a_slow_follower_does_not_flap_in_and_out_of_the_isr() {
     // Under min ISR the high watermark is frozen, so the slow follower passes it (KAFKA-19996).
     let mut it = Fixture::new(&[1]);
-    (it.min_insync_replicas, it.high_watermark, it.log_end_offset) = (2, 5, 1000);
+    it.min_insync_replicas = 2;
+    it.high_watermark = 5;
+    it.log_end_offset = 1000;
     for fetch_offset in 6..20 {
         it.now_ms += MAX_LAG_MS;
         it.log_end_offset += 10;

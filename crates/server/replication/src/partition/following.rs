@@ -59,7 +59,8 @@ impl<L: ReplicaLog> Partition<L> {
                 return Ok(());
             }
 
-            let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
+            let config = log.config();
+            let records = up_to_epoch(fetched.records, leader_epoch);
             let appended = match self.gaps().batches_before_hole(
                 &config,
                 fetched.fetch_offset,
@@ -164,10 +165,8 @@ impl<L: ReplicaLog> Partition<L> {
             let own = log
                 .end_offset_for_epoch(diverging.epoch)
                 .map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
-            let (offset, high_watermark) = (
-                truncation_offset(diverging, own, log.log_end_offset()),
-                log.high_watermark(),
-            );
+            let offset = truncation_offset(diverging, own, log.log_end_offset());
+            let high_watermark = log.high_watermark();
             log.truncate_to(offset)?;
             if offset < high_watermark {
                 self.gaps().set_caught_up(None);

@@ -103,7 +103,8 @@ impl Partition {
             return false;
         };
 
-        let (own_id, fetches) = (self.host.broker_id, self.stalled_fetches.lock());
+        let own_id = self.host.broker_id;
+        let fetches = self.stalled_fetches.lock();
         let needed = (registration.leader_epoch, end_offset);
         let lacks_records = |id: &i32| *id != own_id && fetches.get(id) < Some(&needed);
         registration.leader == own_id && registration.isr.iter().any(lacks_records)
@@ -473,11 +474,9 @@ mod tests {
 
     #[test]
     fn a_read_of_a_log_that_a_move_has_replaced_leaves_the_partition_online() {
-        let (dir, name, topic_id) = (
-            tempfile::tempdir().expect("a directory"),
-            TopicPartition::new("t", 0),
-            Uuid::from_u128(1000),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let name = TopicPartition::new("t", 0);
+        let topic_id = Uuid::from_u128(1000);
         let open = |disk: &str| {
             Arc::new(
                 Log::open(LogOptions::new(
@@ -526,10 +525,8 @@ mod tests {
                 .expect("there"),
         );
         // A log that was just opened has no open files.
-        let (old, host) = (
-            open("old"),
-            Arc::new(Host::new(1, SystemClock::shared(), 30_000)),
-        );
+        let old = open("old");
+        let host = Arc::new(Host::new(1, SystemClock::shared(), 30_000));
         let partition = Partition::new(
             &host,
             name.clone(),

@@ -165,10 +165,8 @@ impl<L: ReplicaLog> Partition<L> {
             state.drop_offline_log(&self.host).is_some()
         } else {
             let known = known();
-            let (gone, registration) = (
-                known.is_none(),
-                known.unwrap_or_else(unassigned_registration),
-            );
+            let gone = known.is_none();
+            let registration = known.unwrap_or_else(unassigned_registration);
             if !self.state.replace(State {
                 log: None,
                 registration,

@@ -71,7 +71,8 @@ impl Replicas {
         let Some(_changing) = self.changing.try_lock() else {
             return;
         };
-        let (image, mut due) = (self.image(), self.host.behind().clone());
+        let image = self.image();
+        let mut due = self.host.behind().clone();
         due.retain(|name| !self.must_wait(name, &image));
         self.backlog().due.clone_from(&due);
         self.host.behind().retain(|name| !due.contains(name));

@@ -99,11 +99,9 @@ impl Replicas {
 
     /// Lets `balancer.delete.strays` delete a new stray, unless it may have a record's last copy.
     fn mark_replaced(&self, log: &Log) {
-        let (path, index, high_watermark) = (
-            log.dir(),
-            log.topic_partition().partition,
-            log.high_watermark(),
-        );
+        let path = log.dir();
+        let index = log.topic_partition().partition;
+        let high_watermark = log.high_watermark();
         let Some(marker) = Marker::read(&path) else {
             return;
         };
@@ -168,10 +166,8 @@ impl Replicas {
         entry: &QuarantineEntry,
     ) -> Option<(ReplacedReplica, TopicPartition, Arc<PartitionRegistration>)> {
         let marker = entry.marker?;
-        let (replica, (name, partition)) = (
-            marker.replaced?,
-            self.find_partition(&marker, entry.name.partition)?,
-        );
+        let replica = marker.replaced?;
+        let (name, partition) = self.find_partition(&marker, entry.name.partition)?;
         self.is_clean_since(replica.verified_epoch, &marker, name.partition, &partition)
             .then_some((replica, name, partition))
     }
@@ -181,7 +177,8 @@ impl Replicas {
         if entry.kind == QuarantineEntry::TRUNCATED {
             return Err(LAST_COPY_NOTE);
         }
-        let (marker, image) = (entry.marker.ok_or("unknown age")?, self.host.image());
+        let marker = entry.marker.ok_or("unknown age")?;
+        let image = self.host.image();
         let topic = image
             .topics
             .topic_by_id(marker.topic_id)
@@ -205,12 +202,10 @@ impl Replicas {
     /// Describes an entry of the quarantine for tools.
     #[doc(hidden)]
     pub fn describe_quarantined(&self, entry: &QuarantineEntry) -> ReportedEntry {
-        let (remaining_ms, known) = (
-            self.remaining_ms(entry),
-            entry
-                .marker
-                .and_then(|it| self.find_partition(&it, entry.name.partition)),
-        );
+        let remaining_ms = self.remaining_ms(entry);
+        let known = entry
+            .marker
+            .and_then(|it| self.find_partition(&it, entry.name.partition));
         let is_unverified = entry.kind == QuarantineEntry::STRAY
             && known.is_some()
             && self.replaced_replica(entry).is_none();

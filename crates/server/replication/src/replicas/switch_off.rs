@@ -72,13 +72,11 @@ impl Replicas {
         let has_changed = {
             let mut state = self.tiers.state();
             let known = state.draining.remove(name);
-            let (has_drained, drain) = (
-                known.is_some(),
-                known.unwrap_or(Drain {
-                    led_in_epoch,
-                    ..Drain::default()
-                }),
-            );
+            let has_drained = known.is_some();
+            let drain = known.unwrap_or(Drain {
+                led_in_epoch,
+                ..Drain::default()
+            });
             let drains = may_drain && !drain.is_done;
             if drains {
                 state.draining.insert(name.clone(), drain);
@@ -112,7 +110,8 @@ impl Replicas {
                 self.tiers.state().draining.remove(&name);
                 continue;
             };
-            let (outcome, drains) = (backfill(&partition), self.is_draining(&name));
+            let outcome = backfill(&partition);
+            let drains = self.is_draining(&name);
             let Err(problem) = outcome else {
                 // A concurrent config change schedules another check.
                 let mut state = self.tiers.state();

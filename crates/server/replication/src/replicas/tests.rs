@@ -646,7 +646,8 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
     };
     assert_eq!((offer(0, 0), offer(1, 5)), (Some(1), None));
     for value in [Some("compact".to_owned()), None] {
-        let (resource_name, name) = ("t".to_owned(), "cleanup.policy".to_owned());
+        let resource_name = "t".to_owned();
+        let name = "cleanup.policy".to_owned();
         it.publish(&[ConfigRecord {
             resource_type: 2,
             resource_name,

@@ -206,10 +206,8 @@ impl Replicas {
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else {
             return false;
         };
-        let (name, config) = (
-            partition.topic_partition(),
-            self.tier_config(image, &topic.name),
-        );
+        let name = partition.topic_partition();
+        let config = self.tier_config(image, &topic.name);
         let leader_epoch = topic.partition(name.partition).map(|it| it.leader_epoch);
         let led_in_epoch = leader_epoch
             .filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
@@ -362,10 +360,8 @@ async fn recover_epoch_history(
             .copied()
             .filter(|first| tried.replace(*first) != Some(*first));
         let (epoch, offset) = first.ok_or("the log has no leader epoch to start recovery from")?;
-        let (log, earlier) = (
-            Arc::clone(&log),
-            epochs_before(remote, partition, epoch, offset).await?,
-        );
+        let log = Arc::clone(&log);
+        let earlier = epochs_before(remote, partition, epoch, offset).await?;
         let completed = tokio::task::spawn_blocking(move || log.complete_epochs(&earlier)).await;
         completed
             .map_err(|panic| panic.to_string())?

@@ -86,7 +86,8 @@ impl MetadataBackup {
         is_secret: fn(&ConfigRecord) -> bool,
         time_ms: i64,
     ) -> Result<MetadataBackup> {
-        let (mut records, mut withheld) = (Vec::new(), BTreeSet::new());
+        let mut records = Vec::new();
+        let mut withheld = BTreeSet::new();
         let markers_in_use: BTreeSet<String> = image
             .scram
             .credentials
@@ -154,7 +155,8 @@ impl MetadataBackup {
         now_ms: i64,
         grace_ms: i64,
     ) -> Result<Vec<DeletedTopic>> {
-        let (old, mut deleted) = (self.image()?, self.deleted.clone());
+        let old = self.image()?;
+        let mut deleted = self.deleted.clone();
         // A lower next producer id indicates a reset cluster, because the ids only increase.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(backup_error(
@@ -200,10 +202,8 @@ impl MetadataBackup {
         image: &MetadataImage,
         grace_ms: i64,
     ) -> Result<Option<i64>> {
-        let (name, now_ms) = (
-            metadata_object_name(cluster_id, image.provenance.offset),
-            self.time_ms,
-        );
+        let name = metadata_object_name(cluster_id, image.provenance.offset);
+        let now_ms = self.time_ms;
         let (versions, mut times) = store.list_with_times(&metadata_folder(cluster_id)).await?;
         if last_version_number(&versions) > image.provenance.offset {
             return Ok(None);
@@ -255,8 +255,10 @@ pub(super) fn encode_records(records: &[VersionedRecord]) -> Result<Vec<Bytes>> 
 }
 
 pub(super) fn config_record(resource: &ConfigResource, name: &str, value: &str) -> VersionedRecord {
-    let (resource_type, resource_name) = (resource.type_.code(), resource.name.clone());
-    let (name, value) = (name.to_owned(), Some(value.to_owned()));
+    let resource_type = resource.type_.code();
+    let resource_name = resource.name.clone();
+    let name = name.to_owned();
+    let value = Some(value.to_owned());
     VersionedRecord::new(
         ConfigRecord {
             resource_type,

@@ -287,17 +287,17 @@ pub(super) async fn adjust_group_state(
                 .base_offset(base_offset)
                 .partition_leader_epoch(log.leader_epoch);
             for entry in entries {
-                let (key, value) = (
-                    with_i16_prefix(entry.kind, &entry.key),
-                    with_i16_prefix(entry.version, &entry.value),
-                );
+                let key = with_i16_prefix(entry.kind, &entry.key);
+                let value = with_i16_prefix(entry.version, &entry.value);
                 batch
                     .append(now_ms, Some(&key), Some(&value), &[])
                     .map_err(backup_error)?;
             }
             batches.push(batch.finish().map_err(backup_error)?);
         }
-        (log.log_start_offset, log.end_offset, log.producers) = (0, kept.len() as i64, Vec::new());
+        log.log_start_offset = 0;
+        log.end_offset = kept.len() as i64;
+        log.producers = Vec::new();
         log.index = (!kept.is_empty())
             .then(|| BackupIndex::from_inline_batches(&batches))
             .transpose()?;

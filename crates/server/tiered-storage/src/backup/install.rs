@@ -88,11 +88,9 @@ impl Node {
         } else {
             None
         };
-        let (mut random, kraft_version, time_ms) = (
-            Random::from_entropy(),
-            i16::from(voters.is_some()),
-            plan.metadata.time_ms,
-        );
+        let mut random = Random::from_entropy();
+        let kraft_version = i16::from(voters.is_some());
+        let time_ms = plan.metadata.time_ms;
         let new = self.dirs().map(|path| {
             let is_metadata = *path == self.metadata_log_dir;
             let voter = voters
@@ -105,7 +103,8 @@ impl Node {
                 is_metadata,
             }
         });
-        let (cluster_id, now_ms) = (plan.cluster_id.clone(), SystemClock::shared().now_ms());
+        let cluster_id = plan.cluster_id.clone();
+        let now_ms = SystemClock::shared().now_ms();
         let formatting = Formatting {
             cluster_id,
             node_id: self.id,
@@ -127,12 +126,10 @@ impl Node {
             voters,
             values,
         };
-        let (bytes, dir) = (
-            snapshot
-                .to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms)
-                .map_err(backup_error)?,
-            self.metadata_log_dir.join(CLUSTER_METADATA_DIR),
-        );
+        let bytes = snapshot
+            .to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms)
+            .map_err(backup_error)?;
+        let dir = self.metadata_log_dir.join(CLUSTER_METADATA_DIR);
         fs::create_dir_all(&dir)
             .and_then(|()| fs::write_atomically(&dir.join(INITIAL_SNAPSHOT_ID.file_name()), &bytes))
             .map_err(backup_error)?;
@@ -172,7 +169,9 @@ pub async fn restore(
         ),
         false => (None, None),
     };
-    let (image, time_ms, mut parts) = (plan.metadata.image()?, plan.metadata.time_ms, Vec::new());
+    let image = plan.metadata.image()?;
+    let time_ms = plan.metadata.time_ms;
+    let mut parts = Vec::new();
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
     // Skip topics deleted since, whose backups are removed after the grace period.
     partitions.retain(|it| {
@@ -235,7 +234,8 @@ fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// Detects an interrupted restore. Fails if a directory contains any other data.
 pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
-    let (mut found, mut used) = (RestoreState::Nothing, Vec::<&PathBuf>::new());
+    let mut found = RestoreState::Nothing;
+    let mut used = Vec::<&PathBuf>::new();
     for dir in dirs {
         let mark = fs::read_if_exists(&dir.join(IN_PROGRESS_MARKER))
             .map_err(backup_error)?

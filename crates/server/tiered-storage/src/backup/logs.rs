@@ -106,11 +106,9 @@ impl LogTail {
         max_bytes: usize,
         time_ms: i64,
     ) -> Result<Option<LogTail>> {
-        let (log_start_offset, end_offset, is_encrypted) = (
-            log.log_start_offset(),
-            log.last_stable_offset(),
-            self.index.is_encrypted,
-        );
+        let log_start_offset = log.log_start_offset();
+        let end_offset = log.last_stable_offset();
+        let is_encrypted = self.index.is_encrypted;
         let mut continues = self.index.fits(log);
         let mut growing = if continues {
             IndexBuilder::from(self.index.clone())
@@ -120,7 +118,8 @@ impl LogTail {
         while growing.next_offset < end_offset && growing.tail.len() < max_bytes {
             growing.read(log, end_offset)?;
             if continues && growing.has_gap {
-                (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
+                continues = false;
+                growing = IndexBuilder::starting_at(log_start_offset);
             }
         }
         let index = BackupIndex {
@@ -195,7 +194,8 @@ impl BackupIndex {
         warnings: &mut Vec<String>,
     ) -> Result<Option<BackupIndex>> {
         let names = store.list(&folder(topic_id, partition)).await?;
-        let (mut versions, mut incomplete) = (filter_index_names(&names), None);
+        let mut versions = filter_index_names(&names);
+        let mut incomplete = None;
         loop {
             let newest = store.newest::<BackupIndex>(&versions).await?;
             let name = newest
@@ -282,12 +282,11 @@ impl BackupIndex {
 
     /// Reads all batches, and fails if a log would reject any of them.
     pub(super) async fn check(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
-        let (folder, mut next_offset) = (folder(topic_id, partition), None);
+        let folder = folder(topic_id, partition);
+        let mut next_offset = None;
         for number in 0..self.part_count() {
-            let (part, name) = (
-                self.part(store, number).await?,
-                self.pieces.get(number).unwrap_or(&folder),
-            );
+            let part = self.part(store, number).await?;
+            let name = self.pieces.get(number).unwrap_or(&folder);
             for batch in Batches::new(&part) {
                 let batch = batch
                     .and_then(|batch| batch.verify_crc().map(|()| batch))
@@ -404,18 +403,17 @@ impl IndexBuilder {
     }
 
     fn add(&mut self, batch: &BatchView<'_>) {
-        let (header, index) = (batch.header(), &mut self.index);
+        let header = batch.header();
+        let index = &mut self.index;
         self.tail.extend_from_slice(batch.bytes());
         index.size_bytes += batch.bytes().len() as i64;
-        (index.end_offset, index.last_epoch) =
-            (header.next_offset(), header.partition_leader_epoch);
+        index.end_offset = header.next_offset();
+        index.last_epoch = header.partition_leader_epoch;
         index.max_timestamp = index.max_timestamp.max(header.max_timestamp);
         if header.is_transactional() {
-            let (id, epoch, last_timestamp) = (
-                header.producer_id,
-                header.producer_epoch,
-                header.max_timestamp,
-            );
+            let id = header.producer_id;
+            let epoch = header.producer_epoch;
+            let last_timestamp = header.max_timestamp;
             let known = self
                 .producers
                 .get(&id)
@@ -450,7 +448,8 @@ impl IndexBuilder {
             .map(|batch| batch.map_err(backup_error))
             .collect::<Result<_>>()?;
         let Some(to) = batches.last().map(|last| last.header().next_offset()) else {
-            (self.next_offset, self.has_gap) = (end_offset, true);
+            self.next_offset = end_offset;
+            self.has_gap = true;
             return Ok(());
         };
         let mut aborted = BTreeSet::new();
@@ -620,11 +619,9 @@ pub(super) async fn back_up(
             store.url(&folder)
         )));
     }
-    let (log_start_offset, end_offset, is_encrypted) = (
-        log.log_start_offset(),
-        log.last_stable_offset(),
-        store.is_encrypted(),
-    );
+    let log_start_offset = log.log_start_offset();
+    let end_offset = log.last_stable_offset();
+    let is_encrypted = store.is_encrypted();
     let is_usable = !previous_name.is_empty()
         && previous.is_encrypted == is_encrypted
         && previous.missing_piece(&names).is_none();
@@ -650,7 +647,8 @@ pub(super) async fn back_up(
         growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
         if continues && growing.has_gap {
             // The gap may have held a tombstone for a record that the backup still has.
-            (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
+            continues = false;
+            growing = IndexBuilder::starting_at(log_start_offset);
         } else if growing.tail.len() >= TARGET_OBJECT_BYTES {
             growing.store_tail(store, &folder, leader_epoch).await?;
         }

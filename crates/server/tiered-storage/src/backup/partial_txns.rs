@@ -40,8 +40,8 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
                 return Ok(());
             };
             let (version, value) = split_i16_prefix(value)?;
-            let (key, value): (TransactionLogKey, TransactionLogValue) =
-                (decode_message(0, key)?, decode_message(version, value)?);
+            let key: TransactionLogKey = decode_message(0, key)?;
+            let value: TransactionLogValue = decode_message(version, value)?;
             let (_, partitions) = known
                 .entry(value.producer_id)
                 .or_insert_with(|| (key.transactional_id, BTreeSet::new()));

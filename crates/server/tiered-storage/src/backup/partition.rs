@@ -115,7 +115,8 @@ async fn plan_partition(
     wanted: &PartitionSpec,
     earlier_end: RestoredEnd,
 ) -> Result<RestoredPartition> {
-    let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
+    let topic_id = wanted.topic_id;
+    let partition = wanted.name.partition;
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
     let mut restored = RestoredPartition {
@@ -189,10 +190,8 @@ async fn plan_partition(
         backup_error(format!("{} has used up its leader epochs", restored.name()))
     })?;
     if partition == 0 && restored.complete_until_ms < i64::MAX {
-        let (topic, index) = (
-            &wanted.name.topic,
-            restored.index.clone().unwrap_or_default(),
-        );
+        let topic = &wanted.name.topic;
+        let index = restored.index.clone().unwrap_or_default();
         if let Some(id) = schemas::last_skipped_id(
             store,
             topic,
@@ -323,7 +322,9 @@ impl RestoredPartition {
             .list_partition(&self.topic, self.topic_id, self.partition)
             .await?;
         listed.retain(|segment| segment.is_whole);
-        let (mut parts, mut segments, mut flaws) = (Vec::new(), Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut segments = Vec::new();
+        let mut flaws = Vec::new();
         for segment in &listed {
             parts.push(
                 async move {

@@ -257,7 +257,8 @@ impl RestorePlan {
             }
         }));
         // Give the rewritten topics new ids, so that their backups stay separate from the old ones.
-        let (mut random, mut new_ids) = (Random::from_entropy(), BTreeMap::new());
+        let mut random = Random::from_entropy();
+        let mut new_ids = BTreeMap::new();
         for partition in &mut internal {
             partition.topic_id = *new_ids
                 .entry(partition.topic_id)
@@ -566,7 +567,8 @@ impl RestorePlan {
     }
 
     async fn hand_over(&self, store: &Store) -> Result<()> {
-        let (id, owner) = (&self.cluster_id, marker::owner(&store.storage).await?);
+        let id = &self.cluster_id;
+        let owner = marker::owner(&store.storage).await?;
         if owner.as_ref() == Some(id) {
             return Ok(());
         }

@@ -52,7 +52,8 @@ async fn fill_logs(
             .collect()
     })
     .await?;
-    let (mut restored, mut replacements) = (partition.clone(), 0);
+    let mut restored = partition.clone();
+    let mut replacements = 0;
     while let Err(error) = download(store, &logs, &restored).await {
         if !error.is_gone() || running.is_none() || replacements == MAX_READ_RETRIES {
             return Err(error);
@@ -166,8 +167,9 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
             .iter()
             .find(|it| it.producer_id == producer.id)
             .map_or(0, |it| it.coordinator_epoch.max(0));
-        let (producer_id, producer_epoch, is_aborted) =
-            (producer.id, producer.epoch, producer.is_aborted);
+        let producer_id = producer.id;
+        let producer_epoch = producer.epoch;
+        let is_aborted = producer.is_aborted;
         let open = OpenTxn {
             producer_id,
             producer_epoch,

@@ -240,12 +240,11 @@ pub(super) fn restore_configs(
     new_brokers: &[i32],
     has_properties: bool,
 ) -> RestoredConfigs {
-    let (old_brokers, protections) = (
-        brokers_of(image),
-        protective_configs(backup, image, partitions),
-    );
-    let (mut required, mut records, mut notes) =
-        (Configs::new(), Vec::new(), RetentionNotices::default());
+    let old_brokers = brokers_of(image);
+    let protections = protective_configs(backup, image, partitions);
+    let mut required = Configs::new();
+    let mut records = Vec::new();
+    let mut notes = RetentionNotices::default();
     for setting in SETTINGS {
         let name = setting.name;
         let values: Vec<_> = old_brokers
@@ -292,10 +291,8 @@ pub(super) fn restore_configs(
         if !dynamic.contains(&None) {
             continue;
         }
-        let (default, pair) = (
-            setting.static_value(&Properties::new()),
-            (name.to_owned(), old.clone()),
-        );
+        let default = setting.static_value(&Properties::new());
+        let pair = (name.to_owned(), old.clone());
         // Do not restore a limit below the default, which could expire old records immediately.
         let is_needed = setting.deletes_more(&default, &old)
             || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit)

@@ -28,7 +28,8 @@ pub(super) async fn last_skipped_id(
     if topic != "_schemas" && !(key["keytype"].is_string() && key["magic"].is_u64()) {
         return Ok(None);
     }
-    let (mut highest, max_id) = (0, i64::from(i32::MAX));
+    let mut highest = 0;
+    let max_id = i64::from(i32::MAX);
     index
         .for_each_record(store, &mut |record| {
             highest = parse_json(record.value)["id"]

@@ -177,7 +177,8 @@ async fn read_offsets(
     topic: &[RestoredPartition],
     outputs: &OutputTopics,
 ) -> Result<Option<VersionsByKey>> {
-    let (mut keys, mut has_other_keys) = (VersionsByKey::new(), false);
+    let mut keys = VersionsByKey::new();
+    let mut has_other_keys = false;
     for (at, restored) in topic.iter().enumerate() {
         let Some(index) = &restored.index else {
             continue;
@@ -217,7 +218,8 @@ async fn read_offsets(
                 if record.value.is_none() || is_covered(record.timestamp, versions.until_ms) {
                     versions.covered = record.value.clone().map(|value| (record.timestamp, value));
                 }
-                (versions.last_ms, versions.last) = (record.timestamp, record.value);
+                versions.last_ms = record.timestamp;
+                versions.last = record.value;
                 Ok(())
             })
             .await?;

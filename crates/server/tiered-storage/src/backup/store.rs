@@ -76,8 +76,9 @@ pub(super) async fn run_concurrently<T>(
     width: usize,
     parts: Vec<BoxFuture<'_, Result<T>>>,
 ) -> Result<Vec<T>> {
-    let (mut parts, mut running, mut results) =
-        (parts.into_iter(), FuturesOrdered::new(), Vec::new());
+    let mut parts = parts.into_iter();
+    let mut running = FuturesOrdered::new();
+    let mut results = Vec::new();
     loop {
         let room = width - running.len();
         running.extend(parts.by_ref().take(room));
@@ -165,10 +166,8 @@ impl Store {
         &self,
         prefix: &str,
     ) -> Result<(Vec<String>, ModifiedTimes)> {
-        let (objects, root) = (
-            self.storage.bucket().list(&self.key(prefix)).await?,
-            self.key(""),
-        );
+        let objects = self.storage.bucket().list(&self.key(prefix)).await?;
+        let root = self.key("");
         let is_ours = |name: &&str| {
             name.rsplit('/')
                 .next()
@@ -281,10 +280,8 @@ impl Store {
     }
 
     async fn encode_object(&self, name: &str, value: &impl BackupCodec) -> Result<Bytes> {
-        let (body, name) = (
-            format::encode(value).map_err(backup_error)?,
-            name.to_owned(),
-        );
+        let body = format::encode(value).map_err(backup_error)?;
+        let name = name.to_owned();
         match self.storage.keys().cloned() {
             Some(keys) => {
                 run_blocking(move || Ok(format::frame(&name, true, &keys.seal(&name, &body)?)))
@@ -296,7 +293,8 @@ impl Store {
 
     /// Writes an object and reads it back, because the caller may go on to delete an older one.
     pub(super) async fn put(&self, name: &str, value: &impl BackupCodec) -> Result<()> {
-        let (bucket, key) = (self.storage.bucket(), self.key(name));
+        let bucket = self.storage.bucket();
+        let key = self.key(name);
         bucket
             .put(&key, self.encode_object(name, value).await?)
             .await?;

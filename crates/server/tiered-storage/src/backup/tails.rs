@@ -117,7 +117,8 @@ impl LogTails {
         leader_epoch: i32,
         now_ms: i64,
     ) -> bool {
-        let (key, log) = ((topic_id, log.topic_partition().partition), Arc::clone(log));
+        let key = (topic_id, log.topic_partition().partition);
+        let log = Arc::clone(log);
         let open = self
             .tails
             .lock()

@@ -241,7 +241,8 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
     // In the first log, compaction removed offset 0 and then its tombstone at offset 2.
     for records in [[(1, 0), (3, 1), (4, 1)], [(0, 0), (1, 1), (2, 1)]] {
         let memory = Memory::new();
-        let (old, new) = (Leader::with_store(&memory), Leader::with_store(&memory));
+        let old = Leader::with_store(&memory);
+        let new = Leader::with_store(&memory);
         (0..2).for_each(|offset| old.write(batch_at(offset, 0)));
         assert!(old.back_up(0).await);
         records
@@ -319,7 +320,8 @@ async fn a_backup_continues_as_plaintext_after_encryption_is_disabled() {
 
 /// Returns a bucket, and the time that it gives to new objects.
 fn memory_with_clock() -> (Memory, Arc<AtomicI64>) {
-    let (memory, time) = (Memory::new(), Arc::new(AtomicI64::new(0)));
+    let memory = Memory::new();
+    let time = Arc::new(AtomicI64::new(0));
     let clock = Arc::clone(&time);
     memory.set_clock(move || clock.load(Ordering::Relaxed));
     (memory, time)

@@ -71,10 +71,8 @@ pub async fn plan_deleted_partitions(
 }
 
 fn deleted_partition(topic: &DeletedTopic, index: i32) -> PartitionSpec {
-    let (name, is_tiered) = (
-        TopicPartition::new(topic.name.clone(), index),
-        partition::is_tiered(&topic.name, &topic.configs),
-    );
+    let name = TopicPartition::new(topic.name.clone(), index);
+    let is_tiered = partition::is_tiered(&topic.name, &topic.configs);
     PartitionSpec {
         name,
         topic_id: topic.id,
@@ -251,7 +249,8 @@ impl CommitRestoreRequest {
 
     pub fn parse(text: &str) -> Option<CommitRestoreRequest> {
         let mut words = text.split(' ');
-        let (topic_id, leader_epoch) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let topic_id = words.next()?.parse().ok()?;
+        let leader_epoch = words.next()?.parse().ok()?;
         let brokers = words.map(|word| {
             word.split_once(':')
                 .and_then(|(id, epoch)| Some((id.parse().ok()?, epoch.parse().ok()?)))

@@ -108,7 +108,8 @@ pub(super) async fn find_unknown_topics(
                 .any(|it| it.is_whole)
         {
             let trace = record_unknown_partition(&mut traces, id, partition)?;
-            (trace.name, trace.has_segments) = (Some(name), true);
+            trace.name = Some(name);
+            trace.has_segments = true;
         }
     }
     for (id, partition) in logs::backed_up_partitions(store).await? {
@@ -173,7 +174,8 @@ pub(super) async fn complete_image(
         .values()
         .filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
     let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
-    let (mut records, mut unknown) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut unknown = Vec::new();
     for trace in traces.into_values() {
         let Some(topic) = image.topics.topic_by_id(trace.id) else {
             if trace.source() != "none" || recent.contains(&trace.id) {
@@ -207,10 +209,8 @@ pub(super) async fn complete_image(
             });
         }
     }
-    let (brokers, mut delta) = (
-        Vec::from_iter(brokers_of(&image)),
-        MetadataDelta::new(Arc::new(image)),
-    );
+    let brokers = Vec::from_iter(brokers_of(&image));
+    let mut delta = MetadataDelta::new(Arc::new(image));
     replay(&mut delta, &records)?;
     for wanted in added {
         match unknown.iter().position(|topic| topic.id == wanted.id) {
@@ -329,7 +329,8 @@ fn records_to_add_topic(
         &COMPACTED_TOPIC_CONFIGS
     };
     for (config, value) in configs {
-        let (resource_type, resource_name) = (ConfigResourceType::Topic.code(), name.clone());
+        let resource_type = ConfigResourceType::Topic.code();
+        let resource_name = name.clone();
         let record = ConfigRecord {
             resource_type,
             resource_name,

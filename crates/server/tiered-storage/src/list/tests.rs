@@ -67,10 +67,8 @@ fn deletable_ids(view: ReplicaView<'_>) -> Vec<u8> {
 
 #[test]
 fn kafka_20732_data_in_both_tiers_counts_once_for_retention() {
-    let (list, local) = (
-        list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH),
-        [(0, 10), (10, 10), (20, 10), (30, 5)],
-    );
+    let list = list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH);
+    let local = [(0, 10), (10, 10), (20, 10), (30, 5)];
     let starts = [35, 26, 25, 15, 0]
         .map(|bytes| expire_by_size(view(&list, FIRST_EPOCH, 0..35), bytes, &local));
     assert_eq!(starts, [0, 0, 10, 20, 30]);
@@ -94,10 +92,8 @@ fn kafka_17062_failed_uploads_do_not_count_and_go_once_they_are_replaced() {
 
 #[test]
 fn kafka_15241_diverged_segments_are_not_read_or_continued() {
-    let (mut list, elected) = (
-        list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH),
-        [(0, 0), (1, 15)],
-    );
+    let mut list = list_of_finished(&[(0, 10), (10, 20), (20, 30)], FIRST_EPOCH);
+    let elected = [(0, 0), (1, 15)];
     let unclean = view(&list, &elected, 0..40);
     assert_eq!(
         (
@@ -191,13 +187,11 @@ fn only_a_recorded_deletion_raises_the_log_start() {
 
 #[test]
 fn a_deletion_that_a_deposed_leader_began_is_undone() {
-    let (mut list, stored) = (
-        SegmentList::default(),
-        [
-            segment(0, 0..10, FIRST_EPOCH),
-            segment(1, 10..20, FIRST_EPOCH),
-        ],
-    );
+    let mut list = SegmentList::default();
+    let stored = [
+        segment(0, 0..10, FIRST_EPOCH),
+        segment(1, 10..20, FIRST_EPOCH),
+    ];
     stored
         .iter()
         .for_each(|segment| apply_states(&mut list, segment, DELETING));
@@ -218,7 +212,8 @@ fn a_leader_leaves_the_segments_of_its_successors_alone() {
 
 #[test]
 fn late_records_do_not_bring_a_segment_back() {
-    let (mut list, only) = (SegmentList::default(), segment(0, 0..10, FIRST_EPOCH));
+    let mut list = SegmentList::default();
+    let only = segment(0, 0..10, FIRST_EPOCH);
     apply_states(
         &mut list,
         &only,

@@ -73,10 +73,8 @@ impl<'a> ReplicaView<'a> {
     /// offset that they have in the same leader epoch.
     fn shared_offsets(self, entry: &SegmentEntry) -> Option<Range<i64>> {
         let shared_end = |&(epoch, _): &(i32, i64)| {
-            let (theirs, ours) = (
-                entry.offsets_of(epoch)?,
-                epoch_offset_range(self.epochs, epoch, self.log_end_offset)?,
-            );
+            let theirs = entry.offsets_of(epoch)?;
+            let ours = epoch_offset_range(self.epochs, epoch, self.log_end_offset)?;
             overlap(&theirs, &ours).then(|| theirs.end.min(ours.end))
         };
         let end = entry.with_epochs(|epochs| epochs.iter().rev().find_map(shared_end))?;
@@ -160,7 +158,8 @@ impl<'a> ReplicaView<'a> {
 
     /// Returns the spans that cover `offsets`, or `None` if any offset is not uploaded.
     pub fn spans_covering(self, offsets: Range<i64>) -> Option<Vec<SegmentSpan>> {
-        let (mut next, mut spans) = (offsets.start.max(self.log_start_offset), Vec::new());
+        let mut next = offsets.start.max(self.log_start_offset);
+        let mut spans = Vec::new();
         let mut chain = self.chain(next);
         while next < offsets.end {
             let part = chain.next()?;
@@ -192,11 +191,9 @@ impl<'a> ReplicaView<'a> {
 
     /// Returns the offset ranges that are missing from both local and remote storage.
     pub fn holes(self) -> Vec<Range<i64>> {
-        let (mut next, end, mut holes) = (
-            self.log_start_offset,
-            self.local_log_start_offset,
-            Vec::new(),
-        );
+        let mut next = self.log_start_offset;
+        let end = self.local_log_start_offset;
+        let mut holes = Vec::new();
         while next < end {
             let offsets = self.part(next).map_or(end..end, |(_, offsets)| offsets);
             if offsets.start > next {
@@ -214,7 +211,8 @@ impl<'a> ReplicaView<'a> {
 
     /// Returns the events that register the stored segments which fill a hole.
     pub fn repair_events(self, stored: &[SegmentMetadata]) -> Vec<Event> {
-        let (holes, mut events) = (self.holes(), Vec::new());
+        let holes = self.holes();
+        let mut events = Vec::new();
         for segment in stored.iter().filter(|it| {
             SegmentEntry::new(it, CopyFinished).is_some_and(|entry| self.fills_gap(&entry, &holes))
         }) {
@@ -401,16 +399,19 @@ impl<'a> ReplicaView<'a> {
 /// Returns how many slices can be deleted while retaining at least `limit` bytes. Only
 /// non-overlapping segments are counted, because the size of an overlap is unknown.
 fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit: u64) -> usize {
-    let (mut kept, mut counted_from) = (0, i64::MAX);
+    let mut kept = 0;
+    let mut counted_from = i64::MAX;
     let mut local = local.iter().rev().peekable();
     let mut remote = parts.iter().rev().peekable();
     for (at, (_, offsets)) in parts.iter().enumerate().rev() {
         while let Some(&(base_offset, size_bytes)) = local.next_if(|it| it.0 >= offsets.end) {
-            (kept, counted_from) = (kept + size_bytes, base_offset);
+            kept = kept + size_bytes;
+            counted_from = base_offset;
         }
         while let Some(part) = remote.next_if(|it| it.0.start_offset >= offsets.end) {
             if local.peek().is_none() && is_whole_segment(part) && part.1.end <= counted_from {
-                (kept, counted_from) = (kept + u64::from(part.0.size_bytes), part.0.start_offset);
+                kept = kept + u64::from(part.0.size_bytes);
+                counted_from = part.0.start_offset;
             }
         }
         if kept >= limit {

@@ -88,10 +88,8 @@ impl LogStartBatches {
     }
 
     pub fn add(&mut self, partition: (Uuid, i32), epoch: i32, offset: i64) {
-        let (new, known) = (
-            LogStart { epoch, offset },
-            self.starts.entry(partition).or_default(),
-        );
+        let new = LogStart { epoch, offset };
+        let known = self.starts.entry(partition).or_default();
         if !known.iter().any(|old| old.supersedes(new)) {
             known.retain(|old| !new.supersedes(*old));
             known.push(new);
@@ -113,13 +111,11 @@ impl LogStartBatches {
             .first()
             .and_then(|key| parse_key(key))
             .map_or(0, |(number, _)| number.wrapping_add(1));
-        let (bucket, key) = (
-            storage.bucket(),
-            format!(
-                "{}{number:020}-{:08x}",
-                folder(storage),
-                crc32c::crc32c(text.as_bytes())
-            ),
+        let bucket = storage.bucket();
+        let key = format!(
+            "{}{number:020}-{:08x}",
+            folder(storage),
+            crc32c::crc32c(text.as_bytes())
         );
         bucket.put(&key, text.clone().into()).await?;
         if bucket.get(&key, MAX_OBJECT_BYTES).await? != text {

@@ -219,7 +219,8 @@ impl RemoteStorage {
         &self,
         segment: &SegmentMetadata,
     ) -> Result<Arc<OpenSegment>, RemoteError> {
-        let (storage, owned) = (self.clone(), segment.clone());
+        let storage = self.clone();
+        let owned = segment.clone();
         let download: Download<OpenSegment> = Box::pin(async move {
             let opened = storage.open_uncached(&owned).await?;
             let weight = opened.manifest.weight();
@@ -239,13 +240,12 @@ impl RemoteStorage {
         &self,
         segment: &SegmentMetadata,
     ) -> Result<OpenSegment, RemoteError> {
-        let (mut manifest, log_key, mut key) = (
-            self.manifest_of(segment).await?,
-            self.key(segment, LOG_SUFFIX)?,
-            None,
-        );
+        let mut manifest = self.manifest_of(segment).await?;
+        let log_key = self.key(segment, LOG_SUFFIX)?;
+        let mut key = None;
         if let Some(encryption) = manifest.encryption.clone() {
-            let (keys, name) = (self.0.config.keys.clone(), self.name(&log_key));
+            let keys = self.0.config.keys.clone();
+            let name = self.name(&log_key);
             key = Some(
                 self.decode(move || {
                     DataKey::from_wrapped(
@@ -273,15 +273,14 @@ impl RemoteStorage {
     }
 
     pub(super) fn download_block(&self, opened: &Arc<OpenSegment>, block: u64) -> Download<Bytes> {
-        let (storage, opened) = (self.clone(), Arc::clone(opened));
+        let storage = self.clone();
+        let opened = Arc::clone(opened);
         Box::pin(async move {
-            let (key, range) = (
-                opened.log_key.clone(),
-                opened
-                    .manifest
-                    .chunks
-                    .stored(opened.manifest.chunks.chunks_in_block(block)),
-            );
+            let key = opened.log_key.clone();
+            let range = opened
+                .manifest
+                .chunks
+                .stored(opened.manifest.chunks.chunks_in_block(block));
             let stored = storage
                 .0
                 .bucket

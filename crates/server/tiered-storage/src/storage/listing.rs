@@ -45,7 +45,8 @@ impl RemoteStorage {
 
     /// Returns the partitions that have a folder, without listing their objects.
     pub(crate) async fn list_folders(&self) -> Result<Vec<(String, Uuid, i32)>, RemoteError> {
-        let (prefix, layout) = (self.0.config.prefix.as_str(), self.0.layout);
+        let prefix = self.0.config.prefix.as_str();
+        let layout = self.0.layout;
         let below = |start: String| async move {
             self.0
                 .bucket
@@ -79,7 +80,8 @@ impl RemoteStorage {
         start: &str,
         topic: Option<&str>,
     ) -> Result<Vec<ListedSegment>, RemoteError> {
-        let (prefix, layout) = (&self.0.config.prefix, self.0.layout);
+        let prefix = &self.0.config.prefix;
+        let layout = self.0.layout;
         let start = format!("{prefix}{start}");
         let objects = self
             .0
@@ -87,7 +89,8 @@ impl RemoteStorage {
             .list(&start)
             .await
             .map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))?;
-        let (prefix, wanted) = (prefix.clone(), topic.map(str::to_owned));
+        let prefix = prefix.clone();
+        let wanted = topic.map(str::to_owned);
         self.decode(move || {
             let is_required = |suffix: &str| {
                 layout == Layout::Aiven || suffix != layout.suffix_of(IndexType::Transaction)
@@ -153,20 +156,16 @@ impl RemoteStorage {
         if self.0.layout == Layout::LocalTieredStorage {
             return self.describe_files(name, listed.modified_ms).await;
         }
-        let (key, manifest) = (
-            self.key(&name, MANIFEST_SUFFIX)?,
-            self.download_manifest(&name).await?,
-        );
+        let key = self.key(&name, MANIFEST_SUFFIX)?;
+        let manifest = self.download_manifest(&name).await?;
         // An Aiven manifest has no CRC, so verify it by downloading it twice.
         if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
             return Err(self.damaged(&key, "the store has returned two different contents"));
         }
         // Check the topic name, because a prefix without a trailing slash makes keys ambiguous.
         if manifest.segment.topic != listed.topic {
-            let (name, topic) = (
-                self.name(&key),
-                manifest.segment.topic.escape_debug().to_string(),
-            );
+            let name = self.name(&key);
+            let topic = manifest.segment.topic.escape_debug().to_string();
             return Err(RemoteError::Config(format!(
                 "{name} is of the topic '{topic:.249}', so it was written with another \
                  rsm.config.key.prefix"
@@ -204,10 +203,8 @@ impl RemoteStorage {
         name: SegmentMetadata,
         modified_ms: i64,
     ) -> Result<SegmentMetadata, RemoteError> {
-        let (start, size_bytes) = (
-            name.start_offset,
-            self.size_of(&self.key(&name, LOG_SUFFIX)?).await?,
-        );
+        let start = name.start_offset;
+        let size_bytes = self.size_of(&self.key(&name, LOG_SUFFIX)?).await?;
         let mut segment = SegmentMetadata {
             size_bytes,
             end_offset: i64::MAX - 1,
@@ -222,10 +219,8 @@ impl RemoteStorage {
             Err(RemoteError::Missing { .. }) => true,
             size => size? == 0,
         };
-        let (offsets, times) = (
-            self.index(&segment, IndexType::Offset).await?,
-            self.index(&segment, IndexType::Timestamp).await?,
-        );
+        let offsets = self.index(&segment, IndexType::Offset).await?;
+        let times = self.index(&segment, IndexType::Timestamp).await?;
         segment.max_timestamp_ms =
             indexes::time_entry_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
         let mut offset =
@@ -236,7 +231,8 @@ impl RemoteStorage {
                 .flatten()
                 .map(|batch| batch.header().max_timestamp);
             segment.max_timestamp_ms = timestamps.fold(segment.max_timestamp_ms, i64::max);
-            (offset, end) = (read.next_offset, read.next_offset - 1);
+            offset = read.next_offset;
+            end = read.next_offset - 1;
         }
         segment.end_offset = end;
         let epochs = self.leader_epochs(&segment).await?;
@@ -314,10 +310,8 @@ impl RemoteStorage {
         let Some(newest) = History::newest_segment(&segments).cloned() else {
             return Ok(None);
         };
-        let (key, epochs) = (
-            self.index_key(&newest, IndexType::LeaderEpoch)?,
-            self.leader_epochs(&newest).await?,
-        );
+        let key = self.index_key(&newest, IndexType::LeaderEpoch)?;
+        let epochs = self.leader_epochs(&newest).await?;
         let history = self
             .decode(move || History::new(&newest, epochs, segments))
             .await?;
@@ -339,10 +333,8 @@ impl RemoteStorage {
         &self,
         last: &SegmentMetadata,
     ) -> Result<Vec<OpenTxn>, RemoteError> {
-        let (snapshot, aborted) = (
-            self.index(last, IndexType::ProducerSnapshot).await?,
-            self.aborted_txns(last).await?,
-        );
+        let snapshot = self.index(last, IndexType::ProducerSnapshot).await?;
+        let aborted = self.aborted_txns(last).await?;
         let mut open = Vec::new();
         for producer in
             snapshot_producers(&snapshot).expect("the download has checked the snapshot")
@@ -356,7 +348,8 @@ impl RemoteStorage {
                     .take_while(|txn| txn.last_offset > last.end_offset)
                     .any(|txn| txn.producer_id == producer.producer_id)
             });
-            let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+            let producer_id = producer.producer_id;
+            let producer_epoch = producer.producer_epoch;
             open.push(OpenTxn {
                 producer_id,
                 producer_epoch,
@@ -376,7 +369,8 @@ impl RemoteStorage {
         history: &History,
         n: usize,
     ) -> Result<Vec<AbortedTxn>, RemoteError> {
-        let (wanted, mut found) = (history.offsets_of(&history.segments[n]), Vec::new());
+        let wanted = history.offsets_of(&history.segments[n]);
+        let mut found = Vec::new();
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
             let end = history.offsets_of(segment).end;
@@ -441,7 +435,8 @@ async fn run_concurrently<'a, T>(
     count: usize,
     mut request: impl FnMut(usize) -> BoxFuture<'a, Result<T, RemoteError>>,
 ) -> Result<Vec<T>, RemoteError> {
-    let (mut running, mut results) = (FuturesOrdered::new(), Vec::with_capacity(count));
+    let mut running = FuturesOrdered::new();
+    let mut results = Vec::with_capacity(count);
     loop {
         while running.len() < CONCURRENT_REQUESTS && results.len() + running.len() < count {
             running.push_back(request(results.len() + running.len()));

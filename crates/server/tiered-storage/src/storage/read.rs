@@ -122,8 +122,10 @@ impl RemoteStorage {
     /// call adds only a few, so that a short read wastes few requests. Errors are reported only
     /// when a segment is read.
     pub fn prefetch(&self, following: &mut dyn Iterator<Item = SegmentMetadata>) {
-        let (cache, limit, mut bytes, mut added) =
-            (&self.0.cache, self.0.config.read_ahead, 0_u64, 0);
+        let cache = &self.0.cache;
+        let limit = self.0.config.read_ahead;
+        let mut bytes = 0_u64;
+        let mut added = 0;
         for (n, segment) in following.take(MAX_SEGMENTS_AHEAD).enumerate() {
             bytes = bytes.saturating_add(segment.size_bytes);
             let is_full = bytes > limit
@@ -268,7 +270,9 @@ impl RemoteStorage {
     ) -> Result<T, RemoteError> {
         let opened = self.open(segment).await?;
         let size = u64::from(opened.manifest.index_sizes[index as usize]);
-        let (storage, owned, shared) = (self.clone(), segment.clone(), Arc::clone(&opened));
+        let storage = self.clone();
+        let owned = segment.clone();
+        let shared = Arc::clone(&opened);
         let download: Download<T> = Box::pin(async move {
             let is_optional =
                 index == IndexType::Transaction && storage.0.layout == Layout::LocalTieredStorage;
@@ -285,10 +289,8 @@ impl RemoteStorage {
                 }
                 result => result?,
             };
-            let (key, weight) = (
-                storage.index_key(&owned, index)?,
-                size.max(bytes.len() as u64),
-            );
+            let key = storage.index_key(&owned, index)?;
+            let weight = size.max(bytes.len() as u64);
             Ok((
                 storage
                     .decode(move || parse(bytes))
@@ -340,7 +342,8 @@ fn find_record_by_timestamp(
             continue;
         }
         for record in batch.summaries(DecompressionLimits::default()) {
-            let (record, leader_epoch) = (record?, batch.header().partition_leader_epoch);
+            let record = record?;
+            let leader_epoch = batch.header().partition_leader_epoch;
             if record.timestamp >= timestamp_ms && record.offset >= from_offset {
                 return Ok(Some(FoundRecord {
                     timestamp_ms: record.timestamp,
@@ -427,7 +430,8 @@ impl Reader<'_> {
         offset: i64,
         max_bytes: usize,
     ) -> Result<Option<(BatchCursor, BatchHeader)>, RemoteError> {
-        let (storage, segment) = (self.storage, self.segment);
+        let storage = self.storage;
+        let segment = self.segment;
         if offset > segment.end_offset {
             return Ok(None);
         }
@@ -456,7 +460,8 @@ impl Reader<'_> {
                 walk.invalid_batch("the batch and the offset index contradict each other"),
             ));
         }
-        let (mut skipped, mut found) = (None, None);
+        let mut skipped = None;
+        let mut found = None;
         while !walk.is_at_end() {
             let header = self.header(walk).await?;
             if header.last_offset() >= offset {

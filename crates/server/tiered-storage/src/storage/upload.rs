@@ -35,7 +35,8 @@ impl RemoteStorage {
         segment: &SegmentMetadata,
         data: SegmentData,
     ) -> Result<Option<Bytes>, RemoteError> {
-        let (storage, owned) = (self.clone(), segment.clone());
+        let storage = self.clone();
+        let owned = segment.clone();
         let encoder = run_blocking(move || Encoder::new(&storage.0.config, owned, data)).await??;
         let encoder = self
             .upload_log(&self.key(segment, LOG_SUFFIX)?, encoder)
@@ -76,7 +77,8 @@ impl RemoteStorage {
         .await?;
         self.put(&self.key(segment, INDEXES_SUFFIX)?, joined)
             .await?;
-        let (key, size) = (self.key(segment, MANIFEST_SUFFIX)?, text.len() as u64);
+        let key = self.key(segment, MANIFEST_SUFFIX)?;
+        let size = text.len() as u64;
         if size > MAX_MANIFEST_SIZE {
             return Err(RemoteError::Config(format!(
                 "{} would have {size} bytes; raise rsm.config.chunk.size",
@@ -351,10 +353,8 @@ impl Encoder {
             aborted,
             omits_txn_index,
         };
-        let (index_sizes, encryption) = (
-            files.each_ref().map(|file| file.len() as u32),
-            key.map(|(_, encryption)| encryption),
-        );
+        let index_sizes = files.each_ref().map(|file| file.len() as u32);
+        let encryption = key.map(|(_, encryption)| encryption);
         Ok((
             Manifest {
                 segment,

@@ -125,7 +125,8 @@ impl Tiering {
         image: &MetadataImage,
         has_lost_notes: bool,
     ) -> Result<(), String> {
-        let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
+        let topics = &self.ownership.topics;
+        let store = Store::new(self.storage().clone());
         let tails = cluster::tails_of_all_clusters(&store).await.map_err(text)?;
         for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {
             let counts = |name: &str| {

@@ -20,10 +20,8 @@ impl TieringRound<'_> {
         let Some((base_offset, size_bytes)) = self.next_upload() else {
             return Ok(());
         };
-        let (tiering, topic) = (
-            self.tiering,
-            &self.replica.partition.topic_partition().topic,
-        );
+        let tiering = self.tiering;
+        let topic = &self.replica.partition.topic_partition().topic;
         let _turn = tiering
             .limits
             .uploads
@@ -70,10 +68,8 @@ impl TieringRound<'_> {
             .and_then(|_| delay_ms(&config, pending, now_ms));
         {
             let mut status = self.replica.status.lock();
-            (status.copy_lag_segments, status.copy_lag_bytes) = (
-                closed().count() as u64,
-                closed().map(|it| it.size_bytes).sum(),
-            );
+            status.copy_lag_segments = closed().count() as u64;
+            status.copy_lag_bytes = closed().map(|it| it.size_bytes).sum();
             status.copy_due_since_ms = status
                 .copy_due_since_ms
                 .or(Some(now_ms))
@@ -120,7 +116,8 @@ impl TieringRound<'_> {
     }
 
     async fn upload(&mut self, base_offset: i64) -> Result<(), String> {
-        let (tiering, log) = (self.tiering, Arc::clone(&self.log));
+        let tiering = self.tiering;
+        let log = Arc::clone(&self.log);
         tiering.owns_bucket().await?;
         let upload = tiering
             .limits
@@ -252,7 +249,8 @@ impl TieringRound<'_> {
         if self.highest_remote_offset < self.history.local_log_start_offset {
             return Ok(());
         }
-        let (tiering, log) = (self.tiering, Arc::clone(&self.log));
+        let tiering = self.tiering;
+        let log = Arc::clone(&self.log);
         let Some(due) = tiering
             .limits
             .on_disk(move || Ok(log.offset_awaiting_confirmation()))

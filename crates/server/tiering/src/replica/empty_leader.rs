@@ -33,7 +33,8 @@ impl TieringRound<'_> {
         let Some(leader_epoch) = self.role.leader_epoch else {
             return Ok(());
         };
-        let (tiering, partition) = (self.tiering, Arc::clone(&self.replica.partition));
+        let tiering = self.tiering;
+        let partition = Arc::clone(&self.replica.partition);
         let may_lack_log_tail = if partition.may_lack_log_tail() {
             self.read_list().await.map(|()| true)?
         } else {
@@ -200,11 +201,9 @@ impl TieringRound<'_> {
         unlisted: &[SegmentMetadata],
         starts: &LogStarts,
     ) -> Result<RemoteLogState, String> {
-        let (tiering, history, name) = (
-            self.tiering,
-            &self.history,
-            self.replica.partition.topic_partition(),
-        );
+        let tiering = self.tiering;
+        let history = &self.history;
+        let name = self.replica.partition.topic_partition();
         if let Some(later) = unlisted.iter().find(|it| {
             it.leader_epochs
                 .last()
@@ -223,10 +222,8 @@ impl TieringRound<'_> {
         let list = self
             .view(|view| view.list.with_stored_segments(unlisted))?
             .trimmed_to(restored_end);
-        let (view, has_records) = (
-            view(&list, history),
-            history.log_start_offset < history.log_end_offset,
-        );
+        let view = view(&list, history);
+        let has_records = history.log_start_offset < history.log_end_offset;
         if let Some((first, segment)) = view
             .resume_point_for_empty_log(leader_epoch, &[])
             .filter(|(_, last)| !starts.is_segment_superseded(last))
@@ -305,14 +302,13 @@ impl TieringRound<'_> {
         segment: &SegmentMetadata,
         leader_epoch: i32,
     ) -> Result<Vec<u8>, String> {
-        let (open, mut markers) = (
-            self.tiering
-                .storage()
-                .open_txns_after(segment)
-                .await
-                .map_err(text)?,
-            Vec::new(),
-        );
+        let open = self
+            .tiering
+            .storage()
+            .open_txns_after(segment)
+            .await
+            .map_err(text)?;
+        let mut markers = Vec::new();
         for (offset, txn) in (segment.end_offset + 1..).zip(open) {
             markers.extend_from_slice(
                 &txn.marker(offset, leader_epoch, self.tiering.clock.now_ms())
@@ -323,11 +319,9 @@ impl TieringRound<'_> {
                 Some(false) => "stays committed, but may lack its last records",
                 None => "is aborted, because the store does not say how it ended",
             };
-            let (name, id, first) = (
-                self.replica.partition.topic_partition(),
-                txn.producer_id,
-                txn.first_offset,
-            );
+            let name = self.replica.partition.topic_partition();
+            let id = txn.producer_id;
+            let first = txn.first_offset;
             tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
         }
         Ok(markers)
@@ -342,7 +336,8 @@ impl TieringRound<'_> {
         epochs: &[(i32, i64)],
         start: i64,
     ) -> Result<bool, String> {
-        let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
+        let first = view.local_log_start_offset.max(start);
+        let end = view.log_end_offset;
         if first >= end {
             return Ok(last.end_offset + 1 >= end);
         }

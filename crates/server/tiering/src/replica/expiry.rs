@@ -61,13 +61,11 @@ impl TieringRound<'_> {
             .iter()
             .map(|segment| (segment.base_offset, segment.size_bytes))
             .collect();
-        let (retention, now_ms) = (
-            Retention {
-                ms: config.retention_ms,
-                bytes: config.retention_bytes,
-            },
-            self.tiering.clock.now_ms(),
-        );
+        let retention = Retention {
+            ms: config.retention_ms,
+            bytes: config.retention_bytes,
+        };
+        let now_ms = self.tiering.clock.now_ms();
         // All partitions expire at the same instants, so that their log starts share an object.
         let step_ms = (self.tiering.interval().as_millis() as i64).clamp(1, MAX_EXPIRY_DELAY_MS);
         let expiry = self.view(|view| view.expiry(retention, &local, now_ms - now_ms % step_ms))?;
@@ -114,7 +112,8 @@ impl TieringRound<'_> {
         let is_listed = |id: &Uuid| self.view(|view| view.list.state(*id).is_some()) != Ok(false);
         let [abandoned, missing]: [Vec<Uuid>; 2] = [&self.memory.abandoned, &self.memory.missing]
             .map(|ids| ids.iter().copied().filter(is_listed).collect());
-        (self.memory.abandoned, self.memory.missing) = (abandoned, missing);
+        self.memory.abandoned = abandoned;
+        self.memory.missing = missing;
         // Another leader may have found an abandoned upload complete, and marked it finished.
         let is_unfinished = |id: &Uuid| {
             self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted))
@@ -156,7 +155,8 @@ impl TieringRound<'_> {
     /// After tiering is disabled, fails while another replica still depends on remote segments.
     /// This includes out-of-sync replicas, which can join the ISR before they finish backfilling.
     async fn check_no_replica_is_draining(&self) -> Result<(), String> {
-        let (tiering, partition) = (self.tiering, &self.replica.partition);
+        let tiering = self.tiering;
+        let partition = &self.replica.partition;
         let replicas = if self.role.is_tiered {
             Vec::new()
         } else {
@@ -191,10 +191,8 @@ impl TieringRound<'_> {
         };
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
         let mut status = self.replica.status.lock();
-        (status.delete_lag_segments, status.delete_lag_bytes) = (
-            garbage.len() as u64,
-            garbage.iter().map(|it| it.size_bytes).sum(),
-        );
+        status.delete_lag_segments = garbage.len() as u64;
+        status.delete_lag_bytes = garbage.iter().map(|it| it.size_bytes).sum();
         Ok(garbage)
     }
 
@@ -206,11 +204,10 @@ impl TieringRound<'_> {
             .partition
             .isr_log_start_offset()
             .map_err(|code| code.message())?;
-        let (delay_ms, now_ms) = (
-            self.tiering.setting("remote.log.delete.delay.ms"),
-            self.now_ms(),
-        );
-        let (mut since_ms, mut due) = (BTreeMap::new(), Vec::new());
+        let delay_ms = self.tiering.setting("remote.log.delete.delay.ms");
+        let now_ms = self.now_ms();
+        let mut since_ms = BTreeMap::new();
+        let mut due = Vec::new();
         for segment in garbage {
             if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
                 self.schedule_round_in(self.tiering.interval().as_millis() as u64);
@@ -311,7 +308,8 @@ impl TieringRound<'_> {
             .clock
             .now_ms()
             .saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
-        let (mut leftovers, mut some_wait) = (Vec::new(), false);
+        let mut leftovers = Vec::new();
+        let mut some_wait = false;
         for listed in unlisted {
             if has_holes || listed.modified_ms > oldest_kept_ms {
                 some_wait = true;

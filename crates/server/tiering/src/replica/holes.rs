@@ -17,7 +17,8 @@ impl TieringRound<'_> {
         if self.trusted(|view| view.holes().is_empty())? {
             return self.check_local_gaps().await;
         }
-        let (tiering, name) = (self.tiering, self.replica.partition.topic_partition());
+        let tiering = self.tiering;
+        let name = self.replica.partition.topic_partition();
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         self.catch_up().await?;
         let Some(last) = self.trusted(|view| view.holes().pop())? else {
@@ -63,7 +64,9 @@ impl TieringRound<'_> {
                     .to_owned(),
             );
         }
-        let (first, end, store) = (hole.start, hole.end, tiering.storage().bucket());
+        let first = hole.start;
+        let end = hole.end;
+        let store = tiering.storage().bucket();
         Err(unreadable.map(text).unwrap_or_else(|| {
             format!(
                 "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, \
@@ -82,7 +85,8 @@ impl TieringRound<'_> {
         only_complete: bool,
     ) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
         let storage = self.tiering.storage();
-        let (mut stored, mut unreadable) = (Vec::new(), None);
+        let mut stored = Vec::new();
+        let mut unreadable = None;
         for some in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
             let describe = |at: usize| async move {
                 if only_complete {
@@ -113,7 +117,8 @@ impl TieringRound<'_> {
             self.log.mark_gaps_checked();
             return Ok(());
         }
-        let (tiering, log) = (self.tiering, Arc::clone(&self.log));
+        let tiering = self.tiering;
+        let log = Arc::clone(&self.log);
         let mut gaps = tiering
             .limits
             .on_disk(move || log.unexplained_gaps().map_err(text))
@@ -152,10 +157,8 @@ impl TieringRound<'_> {
     }
 
     pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
-        let (partition, name) = (
-            &self.replica.partition,
-            self.replica.partition.topic_partition(),
-        );
+        let partition = &self.replica.partition;
+        let name = self.replica.partition.topic_partition();
         self.tiering
             .storage()
             .list_partition(&name.topic, partition.topic_id(), name.partition)

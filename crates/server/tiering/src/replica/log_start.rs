@@ -18,7 +18,8 @@ impl TieringRound<'_> {
 
     /// Applies the deletions that an out-of-sync leader missed. Returns whether it has caught up.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
-        let (tiering, replica) = (self.tiering, self.replica);
+        let tiering = self.tiering;
+        let replica = self.replica;
         if !self.memory.may_be_rolled_back
             && (!replica.partition.may_have_missed_start()
                 || self.view(|view| view.list.topic().is_empty())?)

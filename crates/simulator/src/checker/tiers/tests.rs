@@ -231,7 +231,8 @@ fn unreachable_segments_are_reported_as_orphans() {
         reason(ledger(&[(0..5, 1)]), true),
         Some("has records that were never committed")
     );
-    let (mut halved, mut old) = (sound(), sound());
+    let mut halved = sound();
+    let mut old = sound();
     halved.object_changed(Uuid::ZERO, 2, None);
     assert_eq!(reason(halved, true), Some("is not whole"));
     old.apply_tier_configs(
@@ -248,7 +249,8 @@ fn unreachable_segments_are_reported_as_orphans() {
 
 #[test]
 fn objects_of_unknown_topics_are_reported_as_orphans() {
-    let (mut checker, id) = (InvariantChecker::new(false), Uuid::from_u128(5));
+    let mut checker = InvariantChecker::new(false);
+    let id = Uuid::from_u128(5);
     checker.ledgers.insert((id, 0), ledger(&[]));
     checker.object_changed("ottla/owner", Some(Bytes::new()));
     for (name, words) in [

@@ -247,10 +247,8 @@ impl Syscall<'_> {
         self.disks[disk].before_write(inode, self.now_ns)?;
         if let Health::Full(free) = self.disks[disk].health {
             let file = self.disks[disk].real_file(inode)?;
-            let (size, len) = (
-                file.metadata()?.len(),
-                pieces.iter().map(|piece| piece.1 as u64).sum::<u64>(),
-            );
+            let size = file.metadata()?.len();
+            let len = pieces.iter().map(|piece| piece.1 as u64).sum::<u64>();
             let position = position.unwrap_or(size);
             let growth = (position + len).saturating_sub(size);
             if growth > free {

@@ -68,10 +68,8 @@ impl Kernel {
         next: NextAction,
     ) -> Result<()> {
         let process = self.processes.get_mut(&id).context("a process is gone")?;
-        let (tracee, registers) = (
-            process.threads[index].tracee,
-            process.threads[index].registers,
-        );
+        let tracee = process.threads[index].tracee;
+        let registers = process.threads[index].registers;
         let mut call = Syscall {
             id,
             process,

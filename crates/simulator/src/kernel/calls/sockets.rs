@@ -76,7 +76,8 @@ impl Syscall<'_> {
     }
 
     pub(super) fn bind(&mut self) -> Result<Outcome> {
-        let (socket, address) = (self.socket_id()?, self.read_address()?);
+        let socket = self.socket_id()?;
+        let address = self.read_address()?;
         self.network
             .bind(socket, address)
             .map_or_else(return_errno, |()| return_value(0))
@@ -89,7 +90,8 @@ impl Syscall<'_> {
     }
 
     pub(super) fn connect(&mut self) -> Result<Outcome> {
-        let (socket, address) = (self.socket_id()?, self.read_address()?);
+        let socket = self.socket_id()?;
+        let address = self.read_address()?;
         self.network.connect(socket, address, self.now_ns);
         return_errno(libc::EINPROGRESS)
     }
@@ -177,8 +179,8 @@ impl Syscall<'_> {
             return return_errno(libc::EPIPE);
         };
         if socket.remote.is_some() {
-            let (connection, is_server) =
-                (if socket.is_server { peer } else { id }, socket.is_server);
+            let connection = if socket.is_server { peer } else { id };
+            let is_server = socket.is_server;
             self.events.push_back(Event::Sent {
                 process: self.id,
                 connection,

@@ -90,7 +90,8 @@ impl Syscall<'_> {
 
     pub(super) fn watch(&mut self) -> Result<Outcome> {
         let [_, operation, number, event, ..] = self.arguments;
-        let (index, source) = (self.poller()?, self.descriptor(number));
+        let index = self.poller()?;
+        let source = self.descriptor(number);
         let poller = &mut self.process.pollers[index];
         poller.tokens.retain(|(watched, _)| *watched != source);
         poller.edges.retain(|edge| *edge != source);
@@ -108,7 +109,8 @@ impl Syscall<'_> {
     }
 
     pub(super) fn wait_for_events(&mut self) -> Result<Outcome> {
-        let (poller, timeout_ms) = (self.poller()?, self.arguments[3] as i32);
+        let poller = self.poller()?;
+        let timeout_ms = self.arguments[3] as i32;
         if timeout_ms == 0 || !self.process.pollers[poller].edges.is_empty() {
             return self.take_events();
         }

@@ -93,7 +93,8 @@ impl Cluster {
                 },
             ) in records
             {
-                let (key, value) = (key.as_deref(), value.as_deref());
+                let key = key.as_deref();
+                let value = value.as_deref();
                 let record = ProducerRecord {
                     topic,
                     key,
@@ -138,7 +139,8 @@ impl Cluster {
             let end = end?.offset;
             while consumer.position(&partition).await? < end {
                 for record in consumer.poll(Duration::from_millis(20)).await? {
-                    let (key, value) = (record.key.map(Into::into), record.value.map(Into::into));
+                    let key = record.key.map(Into::into);
+                    let value = record.value.map(Into::into);
                     let raw = TopicRecord {
                         key,
                         value,

@@ -30,7 +30,8 @@ impl Http<'_> {
         accept: &str,
         body: &str,
     ) -> Result<Response, String> {
-        let (address, length) = (self.address, body.len());
+        let address = self.address;
+        let length = body.len();
         let head = format!(
             "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAccept: {accept}\r\nContent-Type: \
              application/json\r\n"

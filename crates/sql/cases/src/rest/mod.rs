@@ -256,8 +256,9 @@ impl RestCaseRun<'_> {
                 .to_owned()
         };
         loop {
-            let (listed, mut readers, mut is_running) =
-                (self.statements("SHOW QUERIES;")?, Vec::new(), true);
+            let listed = self.statements("SHOW QUERIES;")?;
+            let mut readers = Vec::new();
+            let mut is_running = true;
             let mut own: Vec<_> = self.engine.queries().collect();
             for query in listed
                 .first()
@@ -314,10 +315,8 @@ impl RestCaseRun<'_> {
                 json!({"sql": text, "properties": self.case.properties}),
             ),
         };
-        let (in_order, settled) = (
-            self.case.json["outputConditions"].flag("verifyOrder")? == Some(true),
-            Instant::now() + RETRY_PERIOD,
-        );
+        let in_order = self.case.json["outputConditions"].flag("verifyOrder")? == Some(true);
+        let settled = Instant::now() + RETRY_PERIOD;
         loop {
             let mut response = self.sql.send("POST", path, accept, &body.to_string())?;
             if writes_inputs && response.status == 200 {
@@ -356,13 +355,11 @@ impl RestCaseRun<'_> {
 
     /// Checks a topic's output. Record order is only enforced within each partition.
     fn check_outputs(&self, topic: &str) -> Result<(), String> {
-        let (layout, checks) = (
-            topic_layout(self.engine, topic)?,
-            Checks {
-                headers: false,
-                zero_timestamps: true,
-            },
-        );
+        let layout = topic_layout(self.engine, topic)?;
+        let checks = Checks {
+            headers: false,
+            zero_timestamps: true,
+        };
         let codec = Codec {
             layout: &layout,
             registry: &self.registry,

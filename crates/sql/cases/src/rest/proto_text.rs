@@ -10,10 +10,8 @@ use ottla_sql_language::double_text;
 pub(super) fn print(schema: &str, bytes: &[u8]) -> Result<String, String> {
     let types = ottla_schema::parse(SchemaType::Protobuf, schema, &[], Strictness::Stored)
         .and_then(|parsed| resolve_message_types(&*parsed, &[0]));
-    let (types, mut text) = (
-        types.map_err(|error| format!("the protoSchema is invalid: {error}"))?,
-        String::new(),
-    );
+    let types = types.map_err(|error| format!("the protoSchema is invalid: {error}"))?;
+    let mut text = String::new();
     print_fields(&types, &types.messages[0], bytes, "", &mut text)
         .ok_or("a row does not fit the protoSchema")?;
     Ok(text)

@@ -57,7 +57,8 @@ impl Server {
             .spawn();
         let mut process = started
             .map_err(|error| format!("cannot start {} serve: {error}", program.display()))?;
-        let (output, log) = (process.stdout.take(), process.stderr.take());
+        let output = process.stdout.take();
+        let log = process.stderr.take();
         let mut server = Server {
             process,
             last_line: Arc::default(),
@@ -65,7 +66,8 @@ impl Server {
             registry: String::new(),
             sql: String::new(),
         };
-        let ((sender, lines), last_line) = (mpsc::channel(), server.last_line.clone());
+        let (sender, lines) = mpsc::channel();
+        let last_line = server.last_line.clone();
         let log = std::thread::spawn(move || {
             for line in log
                 .into_iter()

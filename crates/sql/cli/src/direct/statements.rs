@@ -60,10 +60,8 @@ impl DirectBackend {
             ClientKind::Consumer,
             ["command-config"],
         )?)?;
-        let (admin, consumer): (ottla_client::Admin, _) = (
-            connect_with_retry(session, &config).await?,
-            connect_with_retry(session, &reader).await?,
-        );
+        let admin: ottla_client::Admin = connect_with_retry(session, &config).await?;
+        let consumer = connect_with_retry(session, &reader).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(
             admin,
@@ -204,8 +202,9 @@ impl DirectBackend {
         self.unused
             .retain(|name| !tokens(text).any(|token| token.unquoted().eq_ignore_ascii_case(name)));
         if has_query(text) {
-            let (row_limit, keeps_case, starts_at_end) =
-                (screen.row_limit, screen.keeps_case, self.starts_at_end);
+            let row_limit = screen.row_limit;
+            let keeps_case = screen.keeps_case;
+            let starts_at_end = self.starts_at_end;
             let request = Request {
                 text: text.to_owned(),
                 properties: properties.clone(),
@@ -214,10 +213,8 @@ impl DirectBackend {
                 starts_at_end,
             };
             let mut printer = Printer::new(screen);
-            let (is_whole, row_count) = (
-                self.topics.answer(request, &mut printer).await?,
-                printer.row_count,
-            );
+            let is_whole = self.topics.answer(request, &mut printer).await?;
+            let row_count = printer.row_count;
             drop(printer);
             let query = self
                 .server_form(screen, text)

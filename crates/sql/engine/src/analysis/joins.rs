@@ -70,10 +70,8 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         _ => return reject_at(on.place, format!("Unsupported join expression: {on}")),
     };
     scope.check(&on, "JOIN ON", ExtraColumns::default())?;
-    let (first_source, second_source) = (
-        require_single_source(first, &on, scope)?,
-        require_single_source(second, &on, scope)?,
-    );
+    let first_source = require_single_source(first, &on, scope)?;
+    let second_source = require_single_source(second, &on, scope)?;
     let alias = |index: usize| quoted(&scope.sources[index].alias);
     if first_source == second_source {
         let name = alias(first_source);
@@ -100,7 +98,9 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         on.place,
     )?;
     if first_source != added && second_source != added {
-        let (expected, right, left) = (alias(added), alias(second_source), alias(first_source));
+        let expected = alias(added);
+        let right = alias(second_source);
+        let left = alias(first_source);
         return reject_at(
             on.place,
             format!(

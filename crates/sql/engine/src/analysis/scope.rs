@@ -41,7 +41,8 @@ impl Scope {
         for relation in
             std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation))
         {
-            let (name, place) = (&relation.source.name, relation.source.place);
+            let name = &relation.source.name;
+            let place = relation.source.place;
             let Some(source) = metastore.sources.get(name) else {
                 return reject_at(
                     place,

@@ -474,7 +474,8 @@ fn aggregate(
                 }
             })
             .collect();
-        let (ending, names) = (plural(names.len()), join_with_conjunction(&names, "and"));
+        let ending = plural(names.len());
+        let names = join_with_conjunction(&names, "and");
         return reject_at(
             first.place,
             format!(

@@ -119,7 +119,8 @@ impl<'a> Context<'a> {
             is_internal: true,
             ..spec.clone().without(property::SCHEMA_ID)
         };
-        let (key_format, value_format) = (own(&key.spec), own(value).with_wrapping(None));
+        let key_format = own(&key.spec);
+        let value_format = own(value).with_wrapping(None);
         let mut schema = schema.clone();
         if key_format.format == Format::Protobuf && schema.key().count() == 1 {
             // The column name affects the schema id, and thus the key bytes and partition. So both
@@ -162,10 +163,8 @@ impl<'a> Context<'a> {
         let from_beginning = self.purpose == QueryKind::Pull
             || (is_table && is_joined)
             || self.settings.starts_at_beginning().unwrap_or(is_table);
-        let (op, schema) = (
-            Op::Read(Arc::new(self.reading(source, from_beginning)?)),
-            source.query_schema(),
-        );
+        let op = Op::Read(Arc::new(self.reading(source, from_beginning)?));
+        let schema = source.query_schema();
         Ok(Step {
             name: format!("{name}.Source"),
             op,
@@ -239,10 +238,8 @@ impl<'a> Context<'a> {
         if !step.is_rekeyed() {
             return Ok(step);
         }
-        let (topic, schema) = (
-            self.internal(name, &step.schema, &step.key, &value_format(&step))?,
-            step.schema.clone(),
-        );
+        let topic = self.internal(name, &step.schema, &step.key, &value_format(&step))?;
+        let schema = step.schema.clone();
         Ok(step.then(name, Op::Repartition(topic), schema))
     }
 
@@ -254,7 +251,8 @@ impl<'a> Context<'a> {
         clause: &str,
         schema: &LogicalSchema,
     ) -> SqlResult<Expr> {
-        let (rewritten, compiler) = (convert_rowtime_literals(expression)?, self.compiler(schema));
+        let rewritten = convert_rowtime_literals(expression)?;
+        let compiler = self.compiler(schema);
         // Persistent queries are replanned at each start, so accepted ones must stay valid.
         if self.purpose != QueryKind::Persistent {
             check_time_literals(&rewritten, &compiler)?;
@@ -283,10 +281,8 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn filter(&self, step: Step, name: &str, condition: &Expr) -> SqlResult<Step> {
-        let (term, schema) = (
-            compile_term(&self.compiler(&step.schema), condition, "Predicate")?,
-            step.schema.clone(),
-        );
+        let term = compile_term(&self.compiler(&step.schema), condition, "Predicate")?;
+        let schema = step.schema.clone();
         Ok(step.then(name, Op::Filter(term), schema))
     }
 
@@ -298,7 +294,8 @@ impl<'a> Context<'a> {
         selects: &[(Name, Expr)],
     ) -> SqlResult<Step> {
         let compiler = self.compiler(&step.schema);
-        let (mut columns, mut terms) = (key, Vec::new());
+        let mut columns = key;
+        let mut terms = Vec::new();
         for (alias, expression) in selects {
             columns.push(Column::value(
                 alias.clone(),

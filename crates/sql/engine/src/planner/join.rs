@@ -27,12 +27,10 @@ pub(crate) struct CopartitionedSources {
 impl CopartitionedSources {
     pub(crate) fn check(&self, topics: &dyn Topics) -> SqlResult<()> {
         let [(left, left_topic), (right, right_topic)] = &self.sides;
-        let (left, right, a, b) = (
-            quoted(left),
-            quoted(right),
-            require_topic(topics, left_topic)?.partitions,
-            require_topic(topics, right_topic)?.partitions,
-        );
+        let left = quoted(left);
+        let right = quoted(right);
+        let a = require_topic(topics, left_topic)?.partitions;
+        let b = require_topic(topics, right_topic)?.partitions;
         if a == b {
             return Ok(());
         }
@@ -276,13 +274,16 @@ struct JoinPlanner<'a> {
 
 impl JoinPlanner<'_> {
     fn join(&self, mut left: Step, mut right: Step) -> SqlResult<Step> {
-        let (context, info, name) = (self.context, self.info, &self.name);
+        let context = self.context;
+        let info = self.info;
+        let name = &self.name;
         let is_foreign = matches!(self.keyed.key, JoinKey::Foreign);
         if !is_foreign {
             self.check_keys(&left, &right)?;
         }
         self.check_clauses(left.kind, right.kind, is_foreign)?;
-        let (key, kind) = (left.key.clone(), left.kind);
+        let key = left.key.clone();
+        let kind = left.kind;
         let kind_of_join = if info.kind == JoinKind::Right {
             JoinKind::Left
         } else {

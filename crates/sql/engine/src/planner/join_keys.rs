@@ -80,11 +80,9 @@ struct KeyPlanner<'a> {
 impl KeyPlanner<'_> {
     fn next(&self, info: &JoinInfo) -> SqlResult<KeyedJoin> {
         let scope = &self.analysis.scope;
-        let (first, right, previous) = (
-            scope.first(),
-            &scope.sources[self.joins.len() + 1],
-            self.joins.last(),
-        );
+        let first = scope.first();
+        let right = &scope.sources[self.joins.len() + 1];
+        let previous = self.joins.last();
         let is_foreign = self.verify(info, right)?;
         let own_key =
             |aliased: &AliasedSource| aliased.source.schema.key().cloned().collect::<Vec<_>>();
@@ -302,10 +300,8 @@ impl KeyPlanner<'_> {
                 "foreign-key table-table joins are not supported as part of n-way joins",
             );
         }
-        let (left_type, right_type) = (
-            self.type_in(left, &info.left)?,
-            self.type_in(right, &info.right)?,
-        );
+        let left_type = self.type_in(left, &info.left)?;
+        let right_type = self.type_in(right, &info.right)?;
         if left_type != right_type {
             let (first, second) = info.as_written(
                 format!("{}{{{left_type}}}", info.left),

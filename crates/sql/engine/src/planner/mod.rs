@@ -266,7 +266,8 @@ fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResul
 /// Replaces each table function call with a reference to a new column holding its result.
 fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResult<Step> {
     let compiler = context.compiler(&step.schema);
-    let (mut schema, mut functions) = (step.schema.clone(), Vec::new());
+    let mut schema = step.schema.clone();
+    let mut functions = Vec::new();
     for (_, expression) in selects {
         *expression = expression.rewrite(&mut |node| {
             if !is_call_of(node, FunctionKind::Table) {
@@ -397,7 +398,8 @@ fn missing_key_error(
         Some(JoinKey::Columns(viable)) => missing_join_key_error(sink, &viable, false),
         Some(JoinKey::Synthetic) => missing_join_key_error(sink, key, true),
         Some(JoinKey::Foreign) => {
-            let (table, ending) = (&analysis.scope.first().alias, plural(missing.len()));
+            let table = &analysis.scope.first().alias;
+            let ending = plural(missing.len());
             let names = join_commas(
                 missing
                     .iter()

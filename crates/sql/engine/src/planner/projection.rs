@@ -123,7 +123,8 @@ pub(crate) fn take_key(
     selects: &mut Vec<Select>,
     schema: &LogicalSchema,
 ) -> SqlResult<(Vec<Column>, Vec<Name>)> {
-    let (mut key, mut missing) = (Vec::new(), Vec::new());
+    let mut key = Vec::new();
+    let mut missing = Vec::new();
     for column in schema.key() {
         let mut uses: Vec<_> = selects
             .extract_if(.., |(_, expression)| {
@@ -132,10 +133,8 @@ pub(crate) fn take_key(
             .collect();
         uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
         if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
-            let (name, aliases) = (
-                quoted(&column.name),
-                join_with_conjunction(uses.iter().map(|(alias, _)| alias), "and"),
-            );
+            let name = quoted(&column.name);
+            let aliases = join_with_conjunction(uses.iter().map(|(alias, _)| alias), "and");
             return reject_at(
                 last.place,
                 format!(

@@ -132,10 +132,8 @@ impl AccessPlanner<'_> {
 
     /// Returns why a conjunction cannot use a key lookup, if it cannot.
     fn scan_reason(&self, conjunction: &Conjunction) -> Option<(Span, String)> {
-        let (schema, is_strict) = (
-            &self.source.schema,
-            !self.context.settings.is_on(TABLE_SCANS),
-        );
+        let schema = &self.source.schema;
+        let is_strict = !self.context.settings.is_on(TABLE_SCANS);
         let key_text = || join_commas(schema.key());
         let mut seen = Vec::new();
         for term in conjunction {
@@ -200,8 +198,9 @@ impl AccessPlanner<'_> {
 
     fn constraint(&self, conjunction: &Conjunction) -> SqlResult<KeyConstraint> {
         let schema = &self.source.schema;
-        let (mut key, mut range, mut starts) =
-            (vec![None; schema.key().count()], None, ALL_WINDOW_STARTS);
+        let mut key = vec![None; schema.key().count()];
+        let mut range = None;
+        let mut starts = ALL_WINDOW_STARTS;
         for term in conjunction {
             let Some((name, operator, other)) = as_column_comparison(term) else {
                 continue;
@@ -366,7 +365,8 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
             left,
             right,
         } => {
-            let (mut left, right) = (to_disjunctive_form(left)?, to_disjunctive_form(right)?);
+            let mut left = to_disjunctive_form(left)?;
+            let right = to_disjunctive_form(right)?;
             if *operator == LogicalOperator::Or {
                 left.extend(right);
                 return (size(&left) <= MAX_COMPARISONS).then_some(left);

@@ -186,7 +186,8 @@ impl PullQuery {
             .creating_query(&source.name)
             .and_then(|query| Some((query, query.step.store()?)))
         else {
-            let (name, advice) = (&source.name, "To derive a queryable table, you can do");
+            let name = &source.name;
+            let advice = "To derive a queryable table, you can do";
             let problem = format!(
                 "The {} table isn't queryable. {advice} 'CREATE TABLE QUERYABLE_{name} AS SELECT * \
                  FROM {name}'.",
@@ -224,7 +225,8 @@ impl PullQuery {
             key_bytes,
             filter,
         };
-        let (schema, limit) = (Arc::new(schema), statement.limit);
+        let schema = Arc::new(schema);
+        let limit = statement.limit;
         Ok(PullQuery {
             schema,
             query: query.clone(),
@@ -278,7 +280,8 @@ impl PullQuery {
 
     /// Runs the query on the partitions that `reader` covers.
     pub fn rows(&self, reader: StoreReader<Key, Values>, log: &ProcessingLog) -> PullRows {
-        let (lookup, log) = (self.lookup.clone(), Logger::new("pull", log));
+        let lookup = self.lookup.clone();
+        let log = Logger::new("pull", log);
         let entries: Entries = match &lookup.access {
             Access::Keys(keys) => {
                 let lookup = lookup.clone();
@@ -303,10 +306,8 @@ impl PullQuery {
             " > [ {access} | Store: {} | Query: {}\n",
             self.store, self.query.id
         );
-        let (schema, source) = (
-            LogicalSchema::clone(&self.schema),
-            &self.lookup.shared.source,
-        );
+        let schema = LogicalSchema::clone(&self.schema);
+        let source = &self.lookup.shared.source;
         Explanation {
             schema,
             window: source.window,

@@ -67,10 +67,8 @@ pub(super) fn add_aggregation(
     room: Option<Arc<StateLimit>>,
     log: Logger,
 ) -> Flow {
-    let (mut store, empty) = (
-        records::nullable_store(&aggregation.store, &log),
-        Values(aggregation.empty_state()),
-    );
+    let mut store = records::nullable_store(&aggregation.store, &log);
+    let empty = Values(aggregation.empty_state());
     let may_be_large = aggregation
         .calls
         .iter()
@@ -89,7 +87,8 @@ pub(super) fn add_aggregation(
             folder.update(key.as_ref(), state, row, adds)
         }
     };
-    let (this, group_log) = (aggregation.clone(), log.clone());
+    let this = aggregation.clone();
+    let group_log = log.clone();
     let group = move |row: &Values| unwrap_or_unwind(this.group(&row.0, &group_log));
     let this = aggregation.clone();
     let result = move |key: &Option<Key>, state: Values, window| {
@@ -116,7 +115,8 @@ pub(super) fn add_aggregation(
     if let Some(topic) = &aggregation.repartition {
         stream = repartition_through(&stream, topic, &log);
     }
-    let (groups, update) = (stream.group_by_key(), update(true));
+    let groups = stream.group_by_key();
+    let update = update(true);
     let add = move |key: &Option<Key>, state: &mut Values, row: &Option<Values>| {
         row.iter().try_for_each(|row| update(key, state, row))
     };
@@ -131,7 +131,8 @@ pub(super) fn add_aggregation(
     if let Some(retention) = window.retention {
         store = store.retention(duration(retention));
     }
-    let (size, grace) = (duration(window.size), duration(window.grace));
+    let size = duration(window.size);
+    let grace = duration(window.grace);
     let states = match window.advance {
         Some(advance) => groups
             .window(Hopping::of(size, duration(advance)).grace(grace))

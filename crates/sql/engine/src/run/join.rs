@@ -37,10 +37,8 @@ pub(super) fn add_join(
     right: Flow,
     log: Logger,
 ) -> Flow {
-    let (name, widths) = (
-        &step.name,
-        ColumnCounts(step.inputs[0].width(), step.inputs[1].width()),
-    );
+    let name = &step.name;
+    let widths = ColumnCounts(step.inputs[0].width(), step.inputs[1].width());
     let is_inner = joining.kind == JoinKind::Inner;
     let joined = match (&joining.how, left, right) {
         (JoinStrategy::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
@@ -82,10 +80,8 @@ pub(super) fn add_join(
             left,
             right,
         ) => {
-            let (left, right) = (
-                with_formats(&left.into_stream(), &stores[0], &log),
-                with_formats(&right.into_stream(), &stores[1], &log),
-            );
+            let left = with_formats(&left.into_stream(), &stores[0], &log);
+            let right = with_formats(&right.into_stream(), &stores[1], &log);
             let within = Within::between(duration(*before), duration(*after));
             let within = within.store_names(
                 &stores[0].layout.name,

@@ -63,10 +63,8 @@ impl Builder<'_> {
                 Ok(())
             });
         }
-        let (key, value) = (
-            records::key_format(&sink.channel, Some(&log)),
-            records::value_format(&sink.channel.value, Some(&log)),
-        );
+        let key = records::key_format(&sink.channel, Some(&log));
+        let value = records::value_format(&sink.channel.value, Some(&log));
         stream.to(Topic::with(
             sink.source.topic.clone(),
             key.nullable(),
@@ -140,14 +138,12 @@ impl Builder<'_> {
             }
             Op::Explode(functions) => {
                 used.truncate(width);
-                let (stream, functions) = (
-                    input(mark_used(
-                        used,
-                        functions.iter().map(|function| function.columns()),
-                    ))
-                    .into_stream(),
-                    functions.clone(),
-                );
+                let stream = input(mark_used(
+                    used,
+                    functions.iter().map(|function| function.columns()),
+                ))
+                .into_stream();
+                let functions = functions.clone();
                 Flow::Stream(stream.flat_map_with_context(move |_, row, _| {
                     let rows = row
                         .map(|row| rows::explode(&functions, row.0, &log))

@@ -21,7 +21,8 @@ pub(super) fn source_stream(
     comes_first: bool,
     log: &Logger,
 ) -> Rows {
-    let (source, channel) = (&reading.source, &reading.channel);
+    let source = &reading.source;
+    let channel = &reading.channel;
     let mut decoded = used.to_vec();
     decoded.resize(source.schema.value().count(), false);
     if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
@@ -70,11 +71,9 @@ pub(super) fn source_stream(
                 });
     }
 
-    let (widening, required, log) = (
-        ColumnAppender::new(source, used),
-        clock.filter(|_| stops),
-        log.clone(),
-    );
+    let widening = ColumnAppender::new(source, used);
+    let required = clock.filter(|_| stops);
+    let log = log.clone();
     let records = app.stream(topic);
     let records = if reading.needs_key {
         records.transform(|cx, key: Option<Key>, row: Option<Values>| {
@@ -141,15 +140,14 @@ impl TimestampExtractor {
         &self,
         reading: &SourceStep,
     ) -> impl Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + use<> {
-        let (clock, TimeColumn { in_key, index, .. }) = (self.clone(), &self.column);
+        let clock = self.clone();
+        let TimeColumn { in_key, index, .. } = &self.column;
         let wanted: Vec<_> = (0..reading.source.schema.value().count())
             .map(|column| !in_key && column == *index)
             .collect();
         let keys = records::key_format(&reading.channel, None);
-        let (values, topic) = (
-            records::value_format(&reading.channel.value.clone().only(&wanted), None),
-            reading.source.topic.clone(),
-        );
+        let values = records::value_format(&reading.channel.value.clone().only(&wanted), None);
+        let topic = reading.source.topic.clone();
         move |key, value, record| match (keys.decode(&topic, key), values.decode(&topic, value)) {
             (Ok(key), Ok(row)) => clock.read(key.as_ref(), row.as_ref(), record).unwrap_or(-1),
             _ => -1,

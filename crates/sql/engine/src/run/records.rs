@@ -35,7 +35,9 @@ fn format<T: 'static>(
     wrap: fn(Row) -> T,
     row_of: fn(&T) -> &[Value],
 ) -> Format<T> {
-    let (writer, write_log, log) = (serde.clone(), log.cloned(), log.cloned());
+    let writer = serde.clone();
+    let write_log = log.cloned();
+    let log = log.cloned();
     let write = move |topic: &str, value: &T, out: &mut Vec<u8>| {
         writer.write(topic, row_of(value), out).map_err(|error| {
             let kind = IncidentKind::Serialization {
@@ -157,7 +159,8 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
 }
 
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
-    let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
+    let schema = &channel.layout.schema;
+    let format = channel.layout.value_format.format;
     nullify_unrepresentable(
         value_format(&channel.value, Some(log)),
         format,
@@ -169,7 +172,8 @@ pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<V
 
 /// Like [`internal_value_format`], but for potentially large aggregation states.
 pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Values> {
-    let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
+    let schema = &channel.layout.schema;
+    let format = channel.layout.value_format.format;
     if schema
         .value()
         .any(|column| capacity::loses_nulls(format, &column.sql_type))

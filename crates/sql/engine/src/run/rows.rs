@@ -223,11 +223,9 @@ impl Aggregation {
     /// Returns a row's group key, or `None` if it has a NULL or cannot be stored.
     pub(crate) fn group(&self, row: &[Value], log: &Logger) -> Result<Option<Key>, OverBudget> {
         const ROW_EXCLUDED: &str = "The source row will be excluded from the table.";
-        let (layout, mut meter, mut columns) = (
-            &self.store.layout,
-            Meter::default(),
-            Vec::with_capacity(self.by.len()),
-        );
+        let layout = &self.store.layout;
+        let mut meter = Meter::default();
+        let mut columns = Vec::with_capacity(self.by.len());
         for (index, (term, column)) in self.by.iter().zip(layout.schema.key()).enumerate() {
             let report = |cause: &dyn Display| {
                 log.failed(
@@ -284,11 +282,9 @@ impl Aggregation {
         for (slot, &index) in kept.iter_mut().zip(&self.kept) {
             *slot = row[index].clone();
         }
-        let (format, mut meter, mut outcome) = (
-            self.store.layout.value_format.format,
-            Meter::default(),
-            Ok(()),
-        );
+        let format = self.store.layout.value_format.format;
+        let mut meter = Meter::default();
+        let mut outcome = Ok(());
         for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
             let before = capacity::has_unrepresentable_values(format, call.state_type())
                 .then(|| state.clone());
@@ -377,10 +373,8 @@ pub(crate) fn apply_after_store(
     deadline: Option<Instant>,
     log: &Logger,
 ) -> Result<Option<Row>, OverBudget> {
-    let (before, meter) = (
-        |stored| apply_after_store(&step.inputs[0], key, stored, deadline, log),
-        &mut Meter::with_deadline(deadline),
-    );
+    let before = |stored| apply_after_store(&step.inputs[0], key, stored, deadline, log);
+    let meter = &mut Meter::with_deadline(deadline);
     match &step.op {
         Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),
         Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| {

@@ -71,7 +71,8 @@ impl JsonFastPath {
             .source_steps()
             .next()
             .filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
-        let (from, to) = (&reading.channel, &sink.channel);
+        let from = &reading.channel;
+        let to = &sink.channel;
         // With the registry down, a record would wait twice: here and in the fallback.
         let has_registry = [from, to]
             .iter()

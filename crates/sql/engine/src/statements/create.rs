@@ -162,7 +162,8 @@ pub(crate) fn declared_format(
         VALUE_FORMAT
     };
     let Some(format) = with.format(part)?.or(settings.format(default)) else {
-        let (name, config) = (prefixed_property(part, "FORMAT"), default.name);
+        let name = prefixed_property(part, "FORMAT");
+        let config = default.name;
         let message = format!(
             "Statement is missing the '{name}' property from the WITH clause. Either provide one \
              or set a default via the '{config}' config."
@@ -243,13 +244,12 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
 }
 
 fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<Source> {
-    let (settings, facts) = (situation.settings, situation.facts);
+    let settings = situation.settings;
+    let facts = situation.facts;
     let with = WithClause::from_create(&create.properties, true)?;
-    let (topic, window, timestamp) = (
-        required_topic(create, with)?,
-        with.window()?,
-        with.timestamp()?,
-    );
+    let topic = required_topic(create, with)?;
+    let window = with.window()?;
+    let timestamp = with.timestamp()?;
     let key_format = with_registered_name(
         declared_format(create, with, Part::Key, settings)?,
         facts.key.as_ref(),
@@ -283,7 +283,8 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
             ),
         );
     }
-    let (keys, values) = (schema.key().count(), schema.value().count());
+    let keys = schema.key().count();
+    let values = schema.value().count();
     if keys == 0 && create.kind == SourceKind::Table {
         let mut message = "Tables require a PRIMARY KEY. Please define the PRIMARY KEY.".to_owned();
         if facts.value.is_some() {

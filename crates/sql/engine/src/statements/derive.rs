@@ -28,7 +28,8 @@ pub(crate) fn create(
     create: &CreateAsSelect,
     situation: StatementEnv<'_>,
 ) -> SqlResult<CatalogChange> {
-    let (name, catalog) = (&create.name.name, situation.catalog);
+    let name = &create.name.name;
+    let catalog = situation.catalog;
     if let Some(needless) = check_name(
         &create.name,
         create.kind,
@@ -126,7 +127,8 @@ pub(crate) fn create(
 }
 
 pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
-    let (name, place) = (&insert.target.name, insert.target.place);
+    let name = &insert.target.name;
+    let place = insert.target.place;
     let metastore = &situation.catalog.metastore;
     let Some(target) = metastore.sources.get(name) else {
         let mut error =
@@ -300,14 +302,17 @@ fn build_sink(
     step: &Step,
     situation: StatementEnv<'_>,
 ) -> SqlResult<Source> {
-    let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
+    let name = &create.name.name;
+    let settings = situation.settings;
+    let schema = &step.schema;
     let first = situation
         .catalog
         .metastore
         .sources
         .get(&create.query.from.source.name)
         .ok_or_else(|| SqlError::new("The query has no source."))?;
-    let (keys, values) = (schema.key().count(), schema.value().count());
+    let keys = schema.key().count();
+    let values = schema.value().count();
     let drops_key = create
         .query
         .partition_by

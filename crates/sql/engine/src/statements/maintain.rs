@@ -20,7 +20,9 @@ pub(crate) fn drop_source(
     delete_topic: bool,
     catalog: &Catalog,
 ) -> SqlResult<CatalogChange> {
-    let (metastore, place, name) = (&catalog.metastore, name.place, &name.name);
+    let metastore = &catalog.metastore;
+    let place = name.place;
+    let name = &name.name;
     let source = match metastore.sources.get(name) {
         Some(source) => source,
         None if if_exists => {
@@ -122,7 +124,9 @@ pub(crate) fn alter(
     add: &[(Identifier, SqlType)],
     situation: StatementEnv<'_>,
 ) -> SqlResult<CatalogChange> {
-    let (metastore, place, name) = (&situation.catalog.metastore, name.place, &name.name);
+    let metastore = &situation.catalog.metastore;
+    let place = name.place;
+    let name = &name.name;
     let Some(old) = metastore.sources.get(name) else {
         return reject_at(
             place,
@@ -201,7 +205,8 @@ pub(crate) fn create_type(
     if_not_exists: bool,
     catalog: &Catalog,
 ) -> SqlResult<CatalogChange> {
-    let (place, name) = (name.place, &name.name);
+    let place = name.place;
+    let name = &name.name;
     match catalog.metastore.types.get(name) {
         Some(old) if if_not_exists => Ok(CatalogChange::with_message(format!(
             "{name} is already registered with type {old}"
@@ -229,7 +234,8 @@ pub(crate) fn drop_type(
     if_exists: bool,
     catalog: &Catalog,
 ) -> SqlResult<CatalogChange> {
-    let (place, name) = (name.place, &name.name);
+    let place = name.place;
+    let name = &name.name;
     match catalog.metastore.types.contains_key(name) {
         true => Ok(CatalogChange {
             custom_type: Some((name.clone(), None)),

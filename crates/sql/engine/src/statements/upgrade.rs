@@ -112,7 +112,8 @@ fn format_text(spec: &FormatSpec) -> String {
 
 /// Rejects upgrades that change sources, keys or state. Filters and projections may change.
 pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
-    let (old, new) = (last_immutable_step(old), last_immutable_step(new));
+    let old = last_immutable_step(old);
+    let new = last_immutable_step(new);
     let unsupported = match &old.op {
         Op::Join(joining) => Some(match joining.how {
             JoinStrategy::Streams { .. } => "StreamStreamJoin",

@@ -267,7 +267,8 @@ fn pull_query_without_interpreter_nulls_only_the_failing_subexpression() {
         "CREATE SOURCE TABLE t (k STRING PRIMARY KEY, v STRING) WITH (KAFKA_TOPIC='t', \
          PARTITIONS=1, FORMAT='DELIMITED');",
     );
-    let (mut run, select) = (rig.start("T"), "SELECT IFNULL(CAST(v AS INT), 7) FROM t");
+    let mut run = rig.start("T");
+    let select = "SELECT IFNULL(CAST(v AS INT), 7) FROM t";
     run.send("t a=x");
     assert_eq!(run.pull(&rig.pull(select)), ["[null]"]);
     rig.session.insert(

@@ -28,7 +28,8 @@ fn externally_partitioned_key_is_looked_up_in_all_partitions() {
         "CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, \
          FORMAT='DELIMITED');",
     );
-    let (mut run, pull) = (rig.start("T"), rig.pull("SELECT * FROM t WHERE id = 'a'"));
+    let mut run = rig.start("T");
+    let pull = rig.pull("SELECT * FROM t WHERE id = 'a'");
     run.send("t a=1 b=2");
     assert_eq!(
         (pull.keys(), run.pull(&pull)),

@@ -179,10 +179,8 @@ fn a_one_off_outer_join_of_streams_warns_that_it_shows_no_unmatched_row() {
 fn one_off_outer_join_keeps_the_missing_sides_key_null() {
     let table = "CREATE TABLE prices (id STRING PRIMARY KEY, p INT) WITH (KAFKA_TOPIC='prices', \
                  PARTITIONS=1, FORMAT='DELIMITED');";
-    let (rig, records) = (
-        TestEngine::from_sql(&format!("{SOURCES} {table}")),
-        ["t k=9", "prices k=5 j=6", "s k=1,x j=2,y"],
-    );
+    let rig = TestEngine::from_sql(&format!("{SOURCES} {table}"));
+    let records = ["t k=9", "prices k=5 j=6", "s k=1,x j=2,y"];
     let from = "FROM s LEFT JOIN t ON s.k = t.id";
     assert_eq!(
         rig.one_off(

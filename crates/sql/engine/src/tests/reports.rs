@@ -23,10 +23,8 @@ fn final_result_waits_for_stream_time_and_survives_a_time_jump() {
 #[test]
 fn future_timestamp_makes_rows_late_except_in_one_off_queries() {
     let select = format!("SELECT k, COUNT(*) n FROM e {WINDOW} GROUP BY k");
-    let (rig, records) = (
-        TestEngine::from_sql(&format!("{EVENTS} CREATE TABLE o AS {select};")),
-        "e k=1@1 j=1@1000000 k=1@2 k=1@12",
-    );
+    let rig = TestEngine::from_sql(&format!("{EVENTS} CREATE TABLE o AS {select};"));
+    let records = "e k=1@1 j=1@1000000 k=1@2 k=1@12";
     let mut run = rig.start("O");
     assert_eq!(run.send(records), ["k[0]=1", "j[1000000]=1"]);
     assert_eq!(run.driver.counters().late, 2);

@@ -153,10 +153,8 @@ fn run_query(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome 
     let error = (0..150)
         .find_map(|_| driver.pipe("i", any_record(random)).err())
         .map(|error| error.to_string());
-    let (results, dead_letters) = (
-        driver.records("O").to_vec(),
-        driver.records("dead").to_vec(),
-    );
+    let results = driver.records("O").to_vec();
+    let dead_letters = driver.records("dead").to_vec();
     let incidents = incidents.lock().clone();
     Outcome {
         results,
@@ -181,7 +179,8 @@ fn has_shortcut(query: &PersistentQuery) -> bool {
 #[test]
 #[ignore = "slow"]
 fn fast_path_matches_the_operators() {
-    let (mut seed, mut over_budget) = (0, 0);
+    let mut seed = 0;
+    let mut over_budget = 0;
     for source in SOURCES {
         let has_key = !source.0.is_empty();
         for text in QUERIES
@@ -189,14 +188,12 @@ fn fast_path_matches_the_operators() {
             .filter(|text| has_key || !(text.contains("KEY_FORMAT") || text.contains("(k)")))
         {
             for is_strict in [false, true] {
-                let (mut rig, text) = (
-                    test_engine(source),
-                    if has_key {
-                        text.to_owned()
-                    } else {
-                        text.replace(" k,", "")
-                    },
-                );
+                let mut rig = test_engine(source);
+                let text = if has_key {
+                    text.to_owned()
+                } else {
+                    text.replace(" k,", "")
+                };
                 if is_strict {
                     // Vary the limit, so that for some seeds only rows with long strings exceed it.
                     let budget =

@@ -262,7 +262,8 @@ fn a_stored_command_keeps_its_names_and_bytes() {
 #[test]
 fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
     let rig = TestEngine::from_sql(S);
-    let (mut engine, sandbox) = (rig.engine.clone(), DryRunTopics::new(&rig.topics));
+    let mut engine = rig.engine.clone();
+    let sandbox = DryRunTopics::new(&rig.topics);
     for text in [
         "CREATE STREAM o AS SELECT k, a FROM s;",
         "CREATE STREAM p WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');",
@@ -295,7 +296,8 @@ fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
 fn dry_run_can_insert_into_a_source_it_created() {
     for format in ["AVRO", "JSON_SR", "PROTOBUF"] {
         let rig = TestEngine::from_sql("");
-        let (mut engine, sandbox) = (rig.engine.clone(), DryRunTopics::new(&rig.topics));
+        let mut engine = rig.engine.clone();
+        let sandbox = DryRunTopics::new(&rig.topics);
         for name in ["a", "b"] {
             let text = format!(
                 "CREATE STREAM {name} (k INT KEY, v INT) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, \
@@ -501,20 +503,16 @@ fn an_upgrade_may_copy_the_key_of_an_aggregation_also_into_its_old_rows() {
         "CREATE STREAM e (a STRING, b STRING) WITH (KAFKA_TOPIC='e', PARTITIONS=1, FORMAT='DELIMITED');
          CREATE TABLE o AS SELECT a, b, COUNT(*) n FROM e GROUP BY a, b;",
     );
-    let (mut run, topics) = (
-        rig.start("O"),
-        rig.engine.query("CTAS_O_0").unwrap().internal_topics(),
-    );
+    let mut run = rig.start("O");
+    let topics = rig.engine.query("CTAS_O_0").unwrap().internal_topics();
     run.send("e null=p,q null=x,y");
     for copies in ["AS_VALUE(b) c", "AS_VALUE(b) c, UCASE(a) d"] {
         rig.run(&format!(
             "CREATE OR REPLACE TABLE o AS SELECT a, b, COUNT(*) n, {copies} FROM e GROUP BY a, b;"
         ));
     }
-    let (upgraded, log): (_, ProcessingLog) = (
-        rig.engine.query("CTAS_O_0").unwrap(),
-        Arc::new(|incident| panic!("{incident:?}")),
-    );
+    let upgraded = rig.engine.query("CTAS_O_0").unwrap();
+    let log: ProcessingLog = Arc::new(|incident| panic!("{incident:?}"));
     assert_eq!(upgraded.internal_topics(), topics);
     run.driver.upgrade(|app| upgraded.build(app, &log)).unwrap();
     assert_eq!(run.send("e null=x,y"), ["x,y=2,y,X"]);

@@ -32,7 +32,8 @@ impl Mapper<'_> {
             Kind::Union(branches) => self.union(branches, expansion),
             Kind::Map(values) => Node::Map(self.node(*values, expansion).into()),
             Kind::Array(items) => {
-                let (item, node) = (&self.types[*items], self.node(*items, expansion));
+                let item = &self.types[*items];
+                let node = self.node(*items, expansion);
                 let is_entry = item.full_name() == "io.confluent.connect.avro.MapEntry"
                     || item.text_property("connect.internal.type") == Some("MapEntry");
                 is_entry

@@ -117,7 +117,8 @@ fn resolve_fields(writer: &mut Record, reader: &Record) {
         match writer.fields.get_index_of(name).or_else(former) {
             Some(index) => {
                 let own = &mut writer.fields[index];
-                (own.name, own.oneof) = (newer.name.clone(), newer.oneof.clone());
+                own.name = newer.name.clone();
+                own.oneof = newer.oneof.clone();
                 own.other_names.extend_from_slice(&newer.other_names);
                 resolve(&mut own.node, &newer.node);
             }

@@ -10,13 +10,11 @@ use crate::inferred_type::InferredType;
 
 pub(super) fn describe(text: &str, dependencies: &[Dependency]) -> Node {
     let parse = |text| json::read(text, Dialect::STANDARD).unwrap_or(Json::Null);
-    let (document, others) = (
-        parse(text),
-        Vec::from_iter(
-            dependencies
-                .iter()
-                .map(|other| (other.name.as_str(), parse(&other.text))),
-        ),
+    let document = parse(text);
+    let others = Vec::from_iter(
+        dependencies
+            .iter()
+            .map(|other| (other.name.as_str(), parse(&other.text))),
     );
     Mapper {
         document: &document,

@@ -188,7 +188,8 @@ impl Record {
     }
 
     fn add_aliases(&mut self, wanted: &BTreeSet<String>) {
-        let (taken, is_union) = (BTreeSet::from_iter(self.shown_names()), self.is_union());
+        let taken = BTreeSet::from_iter(self.shown_names());
+        let is_union = self.is_union();
         for (index, (written, field)) in self.fields.iter().enumerate() {
             let own = [written, &field.name]
                 .into_iter()

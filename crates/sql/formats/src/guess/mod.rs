@@ -98,7 +98,8 @@ pub fn guess(
     sample: &mut Sample,
     registry: Option<&Arc<dyn SchemaRegistry>>,
 ) -> SqlResult<SchemaGuess> {
-    let (part, frames) = (sample.part, std::mem::take(&mut sample.frames));
+    let part = sample.part;
+    let frames = std::mem::take(&mut sample.frames);
     // A topic that has moved to a schema still has its older JSON objects.
     let has_schemas = sample.counts.framed > 0
         && (sample.counts.framed + sample.counts.objects) * 2 > sample.counts.all;

@@ -289,7 +289,8 @@ impl Fields {
         values: &mut [Value],
         context: &mut Context,
     ) -> Option<()> {
-        let (mut is_closed, mut expected) = (cursor.sign(b'}'), 0);
+        let mut is_closed = cursor.sign(b'}');
+        let mut expected = 0;
         while !is_closed {
             let name = cursor.name()?;
             // Try the expected position before hashing: field order rarely varies between records.
@@ -373,7 +374,8 @@ impl Node {
             }
             (Node::Array(item), Some(b'[')) => {
                 cursor.sign(b'[');
-                let (mut items, mut is_closed) = (Vec::new(), cursor.sign(b']'));
+                let mut items = Vec::new();
+                let mut is_closed = cursor.sign(b']');
                 while !is_closed {
                     items.push(item.read(cursor, depth + 1, name, context)?);
                     is_closed = closes(cursor, b']')?;
@@ -382,7 +384,8 @@ impl Node {
             }
             (Node::Map(value), Some(b'{')) => {
                 cursor.sign(b'{');
-                let (mut entries, mut is_closed) = (Entries::new(), cursor.sign(b'}'));
+                let mut entries = Entries::new();
+                let mut is_closed = cursor.sign(b'}');
                 while !is_closed {
                     entries.insert(
                         Value::from(&*cursor.name()?),
@@ -467,7 +470,8 @@ impl Node {
             }
             (Node::Scalar(InferredType::Text(mixture)), _) => {
                 if matches!(json, Json::Number(_)) && *mixture != StringContent::Numbers {
-                    (*mixture, context.surprise.is_new) = (StringContent::Numbers, true);
+                    *mixture = StringContent::Numbers;
+                    context.surprise.is_new = true;
                 }
                 Some(as_json(json).into())
             }

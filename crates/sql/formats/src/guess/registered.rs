@@ -39,7 +39,8 @@ pub(super) fn guess(
     frames: &[(Vec<RecordHeader>, Vec<u8>)],
     registry: &Arc<dyn SchemaRegistry>,
 ) -> Result<Outcome, RecordError> {
-    let (part, is_first) = (sample.part, sample.schemas.is_none());
+    let part = sample.part;
+    let is_first = sample.schemas.is_none();
     let mut schemas = sample
         .schemas
         .clone()
@@ -71,7 +72,8 @@ pub(super) fn guess(
             Outcome::UnknownIds
         });
     };
-    let (mut json, mut has_decoded) = (Vec::new(), !is_first || sample.is_empty());
+    let mut json = Vec::new();
+    let mut has_decoded = !is_first || sample.is_empty();
     let has_columns = part == Part::Value || schema_type == SchemaType::Protobuf;
     for frame in frames() {
         let Some(value) = schemas

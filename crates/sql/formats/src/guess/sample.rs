@@ -165,7 +165,8 @@ impl Sample {
     }
 
     pub(super) fn guess_without_schema(&self) -> SchemaGuess {
-        let (counts, is_value) = (&self.counts, self.part == Part::Value);
+        let counts = &self.counts;
+        let is_value = self.part == Part::Value;
         if self.is_empty() {
             return if is_value {
                 self.bare(Format::Kafka, InferredType::Unknown)
@@ -247,13 +248,11 @@ impl Sample {
             sql_type: member.kind.sql_type(),
             namespace: namespace.clone(),
         };
-        let (spec, columns) = (
-            FormatSpec {
-                is_strict: true,
-                ..FormatSpec::new(format)
-            },
-            members.iter().map(column).collect(),
-        );
+        let spec = FormatSpec {
+            is_strict: true,
+            ..FormatSpec::new(format)
+        };
+        let columns = members.iter().map(column).collect();
         SchemaGuess {
             part: self.part,
             spec,

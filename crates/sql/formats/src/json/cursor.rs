@@ -90,7 +90,8 @@ impl<'a> Cursor<'a> {
     pub(crate) fn plain_integer<T: TryFrom<i64>>(&mut self) -> Option<T> {
         let is_negative = self.byte() == Some(b'-');
         let digits = &self.rest()[usize::from(is_negative)..];
-        let (mut number, mut count) = (0_i64, 0);
+        let mut number = 0_i64;
+        let mut count = 0;
         while let Some(digit @ b'0'..=b'9') = digits.get(count) {
             number = number
                 .wrapping_mul(10)

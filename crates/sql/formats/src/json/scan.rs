@@ -127,7 +127,8 @@ impl Scanner {
         while !is_closed {
             if let Some(place) = self.next_field(&mut cursor, order.expected)? {
                 order.mark_seen(place)?;
-                let (start, sql_type) = (cursor.at, &self.slots[place].field.sql_type);
+                let start = cursor.at;
+                let sql_type = &self.slots[place].field.sql_type;
                 if read_value_fast(&mut cursor, sql_type, want(place), &mut row[place]).is_some() {
                     plain(place, start..cursor.at);
                 } else if !cursor.word("null") {
@@ -225,7 +226,8 @@ fn read_value_fast(
     value: &mut Value,
 ) -> Option<()> {
     // Like the tree parser, leave a check-only field NULL only if that saves an allocation.
-    let (makes_text, makes_other) = (want == FieldUse::Value, want != FieldUse::Copy);
+    let makes_text = want == FieldUse::Value;
+    let makes_other = want != FieldUse::Copy;
     match sql_type {
         SqlType::String => set(value, makes_text, cursor.plain_text()?, |text| {
             Value::String(Arc::from(text))

@@ -74,7 +74,8 @@ impl Transcoder {
         copies: &[Option<usize>],
         looked_at: &[bool],
     ) -> Option<Transcoder> {
-        let (mut wants, mut members) = (vec![FieldUse::Check; from.len()], Vec::new());
+        let mut wants = vec![FieldUse::Check; from.len()];
+        let mut members = Vec::new();
         for (field, copy) in to.iter().zip(copies) {
             if let Some(column) = *copy {
                 from.get(column)

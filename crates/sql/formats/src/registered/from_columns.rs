@@ -166,7 +166,8 @@ pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResul
                 ),
             );
             check_avro_names(&schema).map_err(|reason| refused(&reason))?;
-            (schema.optional, schema.version) = (false, None);
+            schema.optional = false;
+            schema.version = None;
             schema
         }
         SchemaType::Json => connect_schema(&root, None).with_optional(spec.is_unwrapped()),

@@ -209,7 +209,8 @@ impl RegistryCodec {
         if let Some(target) = self.targets.read().get(topic) {
             return Ok(target.clone());
         }
-        let (registry, subject) = (self.registry()?, subject(topic, self.part));
+        let registry = self.registry()?;
+        let subject = subject(topic, self.part);
         let stored = match self.spec.schema_id() {
             Some(id) => registry
                 .schema(SchemaId::Id(id), Some(&subject))?
@@ -335,10 +336,8 @@ pub(crate) struct ProtobufNoSrCodec {
 impl ProtobufNoSrCodec {
     pub(crate) fn new(spec: &FormatSpec, columns: &[Column]) -> SqlResult<ProtobufNoSrCodec> {
         let is_bare = is_bare_message(spec, columns);
-        let (stored, root) = (
-            unregistered_schema(spec, columns)?,
-            root_type(columns, is_bare),
-        );
+        let stored = unregistered_schema(spec, columns)?;
+        let root = root_type(columns, is_bare);
         let physical = || SchemaCodec::from_message_name(&stored, None, options_of(spec));
         let source = physical().and_then(|physical| RowReader::new(physical, &root, is_bare, spec));
         let target =

@@ -186,7 +186,8 @@ impl SchemaRegistry for HttpRegistry {
         id: SchemaId,
         subject: Option<&str>,
     ) -> Result<Option<StoredSchema>, RegistryError> {
-        let (registry, subject) = (self.registry.clone(), subject.map(str::to_owned));
+        let registry = self.registry.clone();
+        let subject = subject.map(str::to_owned);
         let notices = self.notices.clone();
         let request = async move {
             let found = registry.schema(id, subject.as_deref()).await;
@@ -204,7 +205,8 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
-        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let registry = self.registry.clone();
+        let subject = subject.to_owned();
         let request = async move {
             resolve_references(
                 &registry,
@@ -218,8 +220,9 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn register(&self, subject: &str, schema: &SchemaText) -> Result<i32, RegistryError> {
-        let (registry, subject, schema) =
-            (self.registry.clone(), subject.to_owned(), schema.clone());
+        let registry = self.registry.clone();
+        let subject = subject.to_owned();
+        let schema = schema.clone();
         let request = async move {
             // A new version would inherit the subject's rules without their tags. An existing
             // version is allowed, since the stream may only read.
@@ -237,7 +240,8 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn check_rules(&self, subject: &str, id: i32) -> Result<(), RegistryError> {
-        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let registry = self.registry.clone();
+        let subject = subject.to_owned();
         let request = async move {
             let permit = NoWriteRules::verify(&registry, Some(&subject), DISABLE_RULES).await?;
             permit
@@ -264,8 +268,9 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError> {
-        let (registry, subject, schema) =
-            (self.registry.clone(), subject.to_owned(), schema.clone());
+        let registry = self.registry.clone();
+        let subject = subject.to_owned();
+        let schema = schema.clone();
         let request = async move {
             let verdict =
                 not_found_to_none(registry.compatibility(&subject, None, &schema, false).await)?;
@@ -289,10 +294,8 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError> {
-        let (registry, prefix) = (
-            self.registry.clone(),
-            Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty()),
-        );
+        let registry = self.registry.clone();
+        let prefix = Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty());
         self.call(Box::pin(async move {
             registry.subjects(prefix.as_deref(), false).await
         }))
@@ -300,7 +303,8 @@ impl SchemaRegistry for HttpRegistry {
     }
 
     fn delete_subject(&self, subject: &str, permanent: bool) -> Result<(), RegistryError> {
-        let (registry, subject) = (self.registry.clone(), subject.to_owned());
+        let registry = self.registry.clone();
+        let subject = subject.to_owned();
         let request = async move {
             not_found_to_none(registry.delete_subject(&subject, false).await)?;
             if permanent {

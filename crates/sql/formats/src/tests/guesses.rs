@@ -97,20 +97,16 @@ fn trailing_bytes_after_avro_are_not_ignored() {
             1,
         )
         .unwrap();
-    let (whole, longer) = (
-        &b"\0\0\0\0\x01\x06Ada"[..],
-        &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..],
-    );
+    let whole = &b"\0\0\0\0\x01\x06Ada"[..];
+    let longer = &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..];
     let guessed = |part, bytes| guess("t", part, &[bytes], Some(registry.clone())).unwrap();
     assert_eq!(
         [whole, longer].map(|bytes| guessed(Part::Key, bytes).spec.format),
         [Format::Avro, Format::Kafka]
     );
     let found = guessed(Part::Value, whole);
-    let (mut projection, mut row) = (
-        Projection::new(&found, &[true], &UsedFields::default(), is_time),
-        [Value::Null],
-    );
+    let mut projection = Projection::new(&found, &[true], &UsedFields::default(), is_time);
+    let mut row = [Value::Null];
     assert!(projection.read(&[], whole, &mut row).unwrap().is_none());
     assert_eq!(row, ["Ada".into()]);
     assert_refused(
@@ -203,10 +199,8 @@ fn projection_checks_only_referenced_fields() {
         opened: ["A".to_owned()].into(),
         has_star: false,
     };
-    let (mut projection, mut row) = (
-        Projection::new(&found, &[true, false], &interest, is_time),
-        vec![Value::Null; 2],
-    );
+    let mut projection = Projection::new(&found, &[true, false], &interest, is_time);
+    let mut row = vec![Value::Null; 2];
     assert!(
         projection
             .read(

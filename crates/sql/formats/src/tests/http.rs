@@ -11,7 +11,8 @@ use crate::{
 };
 
 fn mock_registry(answers: &[(u16, &'static str)]) -> HttpRegistry {
-    let (listener, answers) = (TcpListener::bind("127.0.0.1:0").unwrap(), answers.to_vec());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let answers = answers.to_vec();
     let registry =
         HttpRegistry::from_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
     std::thread::spawn(move || {
@@ -88,12 +89,10 @@ fn write_rule_stops_the_query_without_skipping_rows() {
         200,
         r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#,
     );
-    let (config, overriding) = (
-        (200, "{}"),
-        (
-            200,
-            r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#,
-        ),
+    let config = (200, "{}");
+    let overriding = (
+        200,
+        r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#,
     );
     let unknown = (
         404,

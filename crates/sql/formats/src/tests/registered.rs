@@ -89,10 +89,8 @@ fn protobuf_keeps_a_null_only_with_a_nullable_representation() {
 
 #[test]
 fn names_keep_their_case_only_with_a_schema_id() {
-    let (registry, spec) = (
-        registry_with(SchemaType::Avro, PARCEL_SCHEMA),
-        FormatSpec::new(Format::Avro),
-    );
+    let registry = registry_with(SchemaType::Avro, PARCEL_SCHEMA);
+    let spec = FormatSpec::new(Format::Avro);
     assert_eq!(
         infer_columns(&registry, &spec).unwrap(),
         "[`GRAMS` INTEGER, `TO` STRING, `FEE` DOUBLE]"
@@ -119,10 +117,8 @@ fn names_keep_their_case_only_with_a_schema_id() {
 
 #[test]
 fn a_schema_id_gives_defaults_and_refuses_what_it_cannot_hold() {
-    let (registry, spec) = (
-        registry_with(SchemaType::Avro, PARCEL_SCHEMA),
-        FormatSpec::new(Format::Avro).with(property::SCHEMA_ID, "7"),
-    );
+    let registry = registry_with(SchemaType::Avro, PARCEL_SCHEMA);
+    let spec = FormatSpec::new(Format::Avro).with(property::SCHEMA_ID, "7");
     let serde = serde_with(&spec, "`grams` INT, `fee` DOUBLE", &registry);
     let bytes = serialize_row(&serde, &[Value::Null, 0.5.into()]);
     assert_eq!(bytes, [0, 0, 0, 0, 7, 10, 0, 0, 0, 0, 0x3f]);

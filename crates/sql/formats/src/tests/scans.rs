@@ -115,14 +115,13 @@ fn input<'a>(bytes: &'a [u8], used: &'a [bool]) -> Input<'a> {
 #[test]
 #[ignore = "slow"]
 fn scanner_agrees_with_tree_parser() {
-    let (mut scanned, mut refused) = (0, 0);
+    let mut scanned = 0;
+    let mut refused = 0;
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
         let columns = any_columns(random);
-        let (json, used) = (
-            json(&columns),
-            Vec::from_iter(columns.iter().map(|_| random.one_in(2))),
-        );
+        let json = json(&columns);
+        let used = Vec::from_iter(columns.iter().map(|_| random.one_in(2)));
         for _ in 0..20 {
             let record = any_record(random, &columns);
             let of_tree = json
@@ -144,7 +143,8 @@ fn scanner_agrees_with_tree_parser() {
 #[test]
 #[ignore = "slow"]
 fn transcoder_agrees_with_row_writer() {
-    let (mut draft, mut transcribed) = (RowBuffer::default(), 0);
+    let mut draft = RowBuffer::default();
+    let mut transcribed = 0;
     let serde = |columns: &[Column]| {
         Serde::new(&FormatSpec::new(Format::Json), Part::Value, columns, None).unwrap()
     };
@@ -163,12 +163,14 @@ fn transcoder_agrees_with_row_writer() {
                 .iter()
                 .map(|place| (!looked_at[*place] || random.one_in(2)).then_some(*place)),
         );
-        let (reader, writer) = (json(&from), serde(&to));
+        let reader = json(&from);
+        let writer = serde(&to);
         let Some(transcript) = serde(&from).transcript(&writer, &copies, &looked_at) else {
             continue;
         };
         for _ in 0..20 {
-            let (record, mut out) = (any_record(random, &from), Vec::new());
+            let record = any_record(random, &from);
+            let mut out = Vec::new();
             if !transcript.read(&record, &mut draft) {
                 continue;
             }

@@ -61,7 +61,8 @@ impl Fold for Collect {
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
-        let (old, mut seen) = (state.clone(), HashSet::new());
+        let old = state.clone();
+        let mut seen = HashSet::new();
         let all = items(&old)
             .iter()
             .chain(items(other))

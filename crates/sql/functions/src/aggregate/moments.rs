@@ -135,7 +135,8 @@ impl Moments {
 
     fn change(&self, state: &mut Value, value: &Value, sign: i64) -> Outcome<()> {
         if !value.is_null() {
-            let (old, value) = (State::from_value(state)?, Total::from_value(value)?);
+            let old = State::from_value(state)?;
+            let value = Total::from_value(value)?;
             let mut new = State {
                 sum: old.sum.plus(value, sign),
                 count: old.count + sign,
@@ -166,8 +167,10 @@ impl Fold for Moments {
     }
 
     fn merge(&self, state: &mut Value, other: &Value) -> Outcome<()> {
-        let (one, two) = (State::from_value(state)?, State::from_value(other)?);
-        let (count, distance) = (one.count + two.count, one.mean() - two.mean());
+        let one = State::from_value(state)?;
+        let two = State::from_value(other)?;
+        let count = one.count + two.count;
+        let distance = one.mean() - two.mean();
         let between =
             one.count as f64 * two.count as f64 * distance * distance / count.max(1) as f64;
         *state = self.value(&State {
@@ -228,7 +231,8 @@ impl Correlation {
 
     fn change(state: &mut Value, arguments: Arguments, sign: f64) -> Outcome<()> {
         if !arguments.0.iter().any(Value::is_null) {
-            let (x, y) = (arguments.double(0)?, arguments.double(1)?);
+            let x = arguments.double(0)?;
+            let y = arguments.double(1)?;
             *state = Correlation::plus(
                 state,
                 [x, y, x * x, y * y, x * y, 1.0].map(|term| term * sign),

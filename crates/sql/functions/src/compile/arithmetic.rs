@@ -24,7 +24,9 @@ pub(super) fn compile_binary<'e>(
             .map(|node| node.code),
         _ => node.cast(&sql_type, Mode::Explicit).map(|node| node.code),
     };
-    let (left, right, is_text) = (operand(left)?, operand(right)?, sql_type == SqlType::String);
+    let left = operand(left)?;
+    let right = operand(right)?;
+    let is_text = sql_type == SqlType::String;
     Ok(Node::new(expr, sql_type, move |context| {
         let before = context.held();
         match (left(context)?, right(context)?) {

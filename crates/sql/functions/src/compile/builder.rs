@@ -141,11 +141,9 @@ impl Builder<'_> {
                 Ok(type_only_node(expr, next()?.sql_type))
             }
             ExprKind::Logical { operator, .. } => {
-                let (left, right, decisive) = (
-                    condition(first)?,
-                    condition(next()?)?,
-                    *operator == LogicalOperator::Or,
-                );
+                let left = condition(first)?;
+                let right = condition(next()?)?;
+                let decisive = *operator == LogicalOperator::Or;
                 let code = move |context: &mut Context| {
                     Ok(if eval_bool(&left, context)? == decisive {
                         decisive
@@ -162,7 +160,8 @@ impl Builder<'_> {
                 })
             }),
             kind => {
-                let (code, wanted) = (first.code, matches!(kind, ExprKind::IsNull(_)));
+                let code = first.code;
+                let wanted = matches!(kind, ExprKind::IsNull(_));
                 Ok(Node::new(expr, SqlType::Boolean, move |context| {
                     Ok((code(context)?.is_null() == wanted).into())
                 }))
@@ -186,7 +185,8 @@ impl Builder<'_> {
         {
             return node;
         }
-        let (code, what) = (node.code, format!("Error processing {what}"));
+        let code = node.code;
+        let what = format!("Error processing {what}");
         Node {
             code: Arc::new(move |context| {
                 code(context).or_else(|failure| context.recover(failure.within(&what)))
@@ -250,7 +250,8 @@ impl Builder<'_> {
         index: &'e Expr,
     ) -> SqlResult<Node<'e>> {
         self.keeps_scales = true;
-        let (Node { sql_type, code, .. }, mut key) = (self.node(base)?, self.node(index)?);
+        let Node { sql_type, code, .. } = self.node(base)?;
+        let mut key = self.node(index)?;
         let item = match (&sql_type, &key.sql_type) {
             (Some(SqlType::Array(item)), Some(SqlType::Integer | SqlType::BigInt)) => item,
             (Some(SqlType::Array(_)), other) => {
@@ -395,7 +396,8 @@ impl Builder<'_> {
         fields: &[(Name, Expr)],
         parts: Vec<Node<'e>>,
     ) -> SqlResult<Node<'e>> {
-        let (mut typed, mut codes) = (Vec::new(), Vec::new());
+        let mut typed = Vec::new();
+        let mut codes = Vec::new();
         for ((name, _), part) in fields.iter().zip(&parts) {
             let untyped = || {
                 SqlError::new(format!(
@@ -478,8 +480,10 @@ fn compile_case<'e>(
     slot: usize,
     parts: Vec<Node<'e>>,
 ) -> SqlResult<Node<'e>> {
-    let (mut parts, mut branches, mut common, mut default) =
-        (parts.into_iter(), Vec::new(), None::<SqlType>, None);
+    let mut parts = parts.into_iter();
+    let mut branches = Vec::new();
+    let mut common = None::<SqlType>;
+    let mut default = None;
     while let Some(mut when) = parts.next() {
         let Some(then) = parts.next() else {
             default = Some(when);

@@ -80,7 +80,8 @@ impl Builder<'_> {
         } else {
             arguments
         };
-        let (mut nodes, mut actuals) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut actuals = Vec::new();
         for argument in arguments {
             let node = if let ExprKind::Lambda { .. } = argument.kind {
                 type_only_node(argument, None)
@@ -103,15 +104,19 @@ impl Builder<'_> {
         nodes: Vec<Node>,
         actuals: &[ArgType],
     ) -> SqlResult<ResolvedCall> {
-        let (signatures, mut bindings) = (function.signatures(), Bindings::default());
+        let signatures = function.signatures();
+        let mut bindings = Bindings::default();
         let signature = resolve_overload(
             &function.spelling(),
             &signatures,
             actuals,
             function.kind != FunctionKind::Aggregate,
         )?;
-        let (mut values, mut types, mut required, mut lambdas, mut literals) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut types = Vec::new();
+        let mut required = Vec::new();
+        let mut lambdas = Vec::new();
+        let mut literals = Vec::new();
         for (position, (formal, node)) in signature
             .formals_for(nodes.len())
             .into_iter()
@@ -128,7 +133,9 @@ impl Builder<'_> {
                 }
                 ExprKind::Literal(value) if formal.is_literal => literals.push(value.clone()),
                 _ if formal.is_literal => {
-                    let (name, position, expr) = (function.name, position + 1, node.expr);
+                    let name = function.name;
+                    let position = position + 1;
+                    let expr = node.expr;
                     let message = format!(
                         "Parameter {position} passed to function {name} must be a literal \
                          constant, but was expression: '{expr}'"
@@ -250,7 +257,8 @@ pub(super) fn with_evaluated_args<R>(
     context: &mut Context,
     action: impl FnOnce(Arguments, &mut Context) -> Outcome<R>,
 ) -> Outcome<R> {
-    let (mut few, mut many) = ([const { Value::Null }; 4], Vec::new());
+    let mut few = [const { Value::Null }; 4];
+    let mut many = Vec::new();
     let values = few.get_mut(..codes.len()).unwrap_or_else(|| {
         many.resize(codes.len(), Value::Null);
         &mut many

@@ -65,9 +65,11 @@ impl<'e> Node<'e> {
         {
             return Ok(Node::constant(self.expr, Some(to.clone()), value));
         }
-        let (code, target) = (self.code.clone(), to.clone());
+        let code = self.code.clone();
+        let target = to.clone();
         Ok(Node::new(self.expr, to.clone(), move |context| {
-            let (before, value) = (context.held(), code(context)?);
+            let before = context.held();
+            let value = code(context)?;
             context.read(&value)?;
             context.charge_result(before, cast::convert(&value, &from, &target, mode)?)
         }))

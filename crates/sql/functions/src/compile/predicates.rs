@@ -40,7 +40,8 @@ pub(super) fn comparison<'e>(
         .map(|(operator, right)| Comparand::new(&left, *operator, right))
         .collect::<SqlResult<Vec<_>>>()?;
     // Fast path: compare a column with a constant without cloning either.
-    let (column, left) = (left.column, left.code);
+    let column = left.column;
+    let left = left.code;
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
         let row = context.row;
         let holds = match column.and_then(|index| row.get(index)) {
@@ -285,7 +286,8 @@ pub(super) fn like<'e>(
         Cache::new(move |pattern| like_regex(pattern, escape)),
     );
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
-        let (value, pattern) = (value(context)?, pattern(context)?);
+        let value = value(context)?;
+        let pattern = pattern(context)?;
         context.read(&value)?;
         let (Some(text), Some(pattern)) = (value.as_str(), pattern.as_str()) else {
             fail!("An operand of LIKE is NULL")
@@ -296,7 +298,8 @@ pub(super) fn like<'e>(
 
 /// Unlike in ksqlDB, wildcards match line breaks, so that `'%error%'` finds a stack trace.
 fn like_regex(pattern: &str, escape: Option<char>) -> Outcome<Regex> {
-    let (mut characters, mut regex) = (pattern.chars(), String::from(r"(?s)\A"));
+    let mut characters = pattern.chars();
+    let mut regex = String::from(r"(?s)\A");
     let literal = |character: char| regex::escape(character.encode_utf8(&mut [0; 4]));
     while let Some(character) = characters.next() {
         regex +=

@@ -122,10 +122,8 @@ fn sort(arguments: Arguments) -> Outcome {
 
 /// Checks the row budget before allocating, because many queries may allocate at once.
 fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> Outcome {
-    let (start, end) = (
-        i128::from(arguments.integer(0)?),
-        i128::from(arguments.integer(1)?),
-    );
+    let start = i128::from(arguments.integer(0)?);
+    let end = i128::from(arguments.integer(1)?);
     let step = i128::from(arguments.integer_or(2, if end > start { 1 } else { -1 }));
     if step == 0 {
         fail!("GENERATE_SERIES step cannot be zero");
@@ -153,10 +151,8 @@ fn slice(arguments: Arguments) -> Outcome {
     let Value::Array(items) = arguments.get(0) else {
         return Ok(Value::Null);
     };
-    let (start, end) = (
-        usize::try_from(arguments.integer_or(1, 1) - 1),
-        usize::try_from(arguments.integer_or(2, items.len() as i64)),
-    );
+    let start = usize::try_from(arguments.integer_or(1, 1) - 1);
+    let end = usize::try_from(arguments.integer_or(2, items.len() as i64));
     let part = start
         .ok()
         .zip(end.ok())

@@ -125,11 +125,9 @@ fn from_bytes(arguments: Arguments) -> Outcome {
 /// More lenient than `TO_BYTES`: accepts `0x…`, `x'…'`, and standard or URL-safe Base64 mixed with
 /// other characters.
 fn encode(arguments: Arguments) -> Outcome {
-    let (text, from, to) = (
-        arguments.text(0)?,
-        Encoding::from_name(arguments.text(1)?)?,
-        Encoding::from_name(arguments.text(2)?)?,
-    );
+    let text = arguments.text(0)?;
+    let from = Encoding::from_name(arguments.text(1)?)?;
+    let to = Encoding::from_name(arguments.text(2)?)?;
     let plain = match from {
         _ if from == to => fail!("The two encodings must differ"),
         Encoding::Hex => match text.strip_prefix("0x") {

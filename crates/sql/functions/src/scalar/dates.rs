@@ -66,10 +66,8 @@ fn date(days: i64) -> Outcome {
 }
 
 fn add_interval(arguments: Arguments, sign: i64) -> Outcome {
-    let (by, from) = (
-        arguments.integer(0)? * arguments.integer(1)? * sign,
-        arguments.integer(2)?,
-    );
+    let by = arguments.integer(0)? * arguments.integer(1)? * sign;
+    let from = arguments.integer(2)?;
     match arguments.get(2) {
         Value::Date(_) => date((from * DAY_MS + by) / DAY_MS),
         Value::Time(_) => Ok(Value::Time((from + by).rem_euclid(DAY_MS) as i32)),
@@ -82,7 +80,8 @@ fn zone_cache() -> Cache<ZoneId> {
 }
 
 fn convert_zone() -> ScalarClosure {
-    let (sources, targets) = (zone_cache(), zone_cache());
+    let sources = zone_cache();
+    let targets = zone_cache();
     Box::new(move |arguments| {
         let ms = arguments.integer(0)?;
         let offset = |zones: &Cache<ZoneId>, index| {
@@ -96,12 +95,11 @@ fn convert_zone() -> ScalarClosure {
 
 /// Wraps a function whose second argument is a format pattern and third a time zone.
 fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> ScalarClosure {
-    let (patterns, zones) = (
-        Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?)),
-        zone_cache(),
-    );
+    let patterns = Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?));
+    let zones = zone_cache();
     Box::new(move |arguments| {
-        let (pattern, zone) = (arguments.text(1)?, arguments.text_or(2, "GMT"));
+        let pattern = arguments.text(1)?;
+        let zone = arguments.text_or(2, "GMT");
         let outcome = patterns.with(pattern, |pattern| {
             zones.with(zone, |zone| body(arguments, pattern, zone))
         });
@@ -142,7 +140,8 @@ fn parse_days(arguments: Arguments, pattern: &DateTimeFormatter, _: &ZoneId) -> 
 fn parse_date() -> ScalarClosure {
     let formats = Cache::new(|pattern| SimpleDateFormat::new(pattern).map_err(Failure::new));
     Box::new(move |arguments| {
-        let (text, pattern) = (arguments.text(0)?, arguments.text(1)?);
+        let text = arguments.text(0)?;
+        let pattern = arguments.text(1)?;
         match formats.with(pattern, |format| Ok(format.parse(text)))? {
             None => fail!("Failed to parse date '{text}' with formatter '{pattern}'"),
             Some(ms) if ms % DAY_MS != 0 => fail!("Date format contains time field."),

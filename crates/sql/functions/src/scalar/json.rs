@@ -59,7 +59,8 @@ fn extract() -> ScalarClosure {
 
 /// Parses a JSONPath: `$` followed by `.name`, `[name]` or `["any name"]` segments.
 pub fn parse_json_path(path: &str) -> Option<Vec<String>> {
-    let (mut characters, mut steps) = (path.strip_prefix('$')?.chars().peekable(), Vec::new());
+    let mut characters = path.strip_prefix('$')?.chars().peekable();
+    let mut steps = Vec::new();
     while let Some(opening) = characters.next() {
         let mut step = String::new();
         if opening == '[' && characters.next_if_eq(&'"').is_some() {

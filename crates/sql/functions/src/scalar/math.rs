@@ -133,7 +133,8 @@ fn log(arguments: Arguments) -> Outcome {
 }
 
 fn power(arguments: Arguments) -> Outcome {
-    let (base, exponent) = (arguments.double(0)?, arguments.double(1)?);
+    let base = arguments.double(0)?;
+    let exponent = arguments.double(1)?;
     // For ±1 to a non-finite power, return NaN like Java. C's `pow` gives 1.
     Ok(Value::Double(
         if base.abs() == 1.0 && !exponent.is_finite() {
@@ -150,12 +151,10 @@ fn random(_: Arguments) -> Outcome {
 }
 
 fn geo_distance(arguments: Arguments) -> Outcome {
-    let (lat1, lon1, lat2, lon2) = (
-        arguments.double(0)?,
-        arguments.double(1)?,
-        arguments.double(2)?,
-        arguments.double(3)?,
-    );
+    let lat1 = arguments.double(0)?;
+    let lon1 = arguments.double(1)?;
+    let lat2 = arguments.double(2)?;
+    let lon2 = arguments.double(3)?;
     if lat1.abs().max(lat2.abs()) > 90.0 || lon1.abs().max(lon2.abs()) > 180.0 {
         fail!("A latitude must lie between -90 and 90, and a longitude between -180 and 180");
     }

@@ -58,7 +58,8 @@ fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
     let Some(group) = group(pattern, arguments)? else {
         return Ok(Value::Null);
     };
-    let (mut all, mut size) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut size = 0;
     for found in matches(pattern, arguments.text(1)?) {
         let value = Value::from(found?.groups.get(group).copied().flatten());
         add_element_size(&value, &mut size)?;
@@ -68,11 +69,10 @@ fn extract_all(pattern: &Regex, arguments: Arguments) -> Outcome {
 }
 
 fn replace(pattern: &Regex, arguments: Arguments) -> Outcome {
-    let (text, replacement) = (
-        arguments.text(0)?,
-        pattern.replacement(arguments.text(2)?, MissingGroup::Refused),
-    );
-    let (mut out, mut copied) = (String::new(), 0);
+    let text = arguments.text(0)?;
+    let replacement = pattern.replacement(arguments.text(2)?, MissingGroup::Refused);
+    let mut out = String::new();
+    let mut copied = 0;
     for found in matches(pattern, text) {
         let found = found?;
         push_bounded(&mut out, text.get(copied..found.place.start).unwrap_or(""))?;
@@ -88,7 +88,9 @@ fn replace(pattern: &Regex, arguments: Arguments) -> Outcome {
 
 fn split(pattern: &Regex, arguments: Arguments) -> Outcome {
     let text = arguments.text(0)?;
-    let (mut parts, mut start, mut size) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut size = 0;
     for found in matches(pattern, text) {
         let place = found?.place;
         // An empty match at the start of the text gives no empty part.

@@ -167,18 +167,16 @@ fn position(arguments: Arguments) -> Outcome {
     let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else {
         return Ok(0.into());
     };
-    let (from, occurrence, all) = (
-        arguments.integer_or(2, 1),
-        arguments.integer_or(3, 1),
-        utf16_len(text) as i64,
-    );
+    let from = arguments.integer_or(2, 1);
+    let occurrence = arguments.integer_or(3, 1);
+    let all = utf16_len(text) as i64;
     if from.abs() > all || occurrence < 1 {
         return Ok(0.into());
     }
     let (reversed_text, reversed_part): (String, String);
     let (text, part) = if from < 0 {
-        (reversed_text, reversed_part) =
-            (text.chars().rev().collect(), part.chars().rev().collect());
+        reversed_text = text.chars().rev().collect();
+        reversed_part = part.chars().rev().collect();
         (reversed_text.as_str(), reversed_part.as_str())
     } else {
         (text, part)
@@ -206,7 +204,9 @@ fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> 
     if occurrence == 1 || part.is_empty() {
         return text.find(part);
     }
-    let (part, mut borders, mut matched) = (part.as_bytes(), vec![0], 0);
+    let part = part.as_bytes();
+    let mut borders = vec![0];
+    let mut matched = 0;
     let advance = |borders: &[usize], mut matched: usize, byte: u8| {
         while matched > 0 && part.get(matched) != Some(&byte) {
             matched = borders[matched - 1];
@@ -226,13 +226,11 @@ fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> 
 
 fn pad(arguments: Arguments, on_left: bool) -> Outcome {
     fn padded<T: Copy>(input: &[T], target: usize, padding: &[T], on_left: bool) -> Vec<T> {
-        let (fill, kept) = (
-            padding
-                .iter()
-                .cycle()
-                .take(target.saturating_sub(input.len())),
-            input.iter().take(target),
-        );
+        let fill = padding
+            .iter()
+            .cycle()
+            .take(target.saturating_sub(input.len()));
+        let kept = input.iter().take(target);
         if on_left {
             fill.chain(kept).copied().collect()
         } else {
@@ -317,7 +315,9 @@ fn mask(
 }
 
 fn replace(arguments: Arguments) -> Outcome {
-    let (text, old, new) = (arguments.text(0)?, arguments.text(1)?, arguments.text(2)?);
+    let text = arguments.text(0)?;
+    let old = arguments.text(1)?;
+    let new = arguments.text(2)?;
     if new.len() > old.len() {
         check_bytes(
             text.matches(old)
@@ -352,8 +352,9 @@ fn split(arguments: Arguments) -> Outcome {
 }
 
 fn split_to_map(arguments: Arguments) -> Outcome {
-    let (text, between_entries, within_entry) =
-        (arguments.text(0)?, arguments.text(1)?, arguments.text(2)?);
+    let text = arguments.text(0)?;
+    let between_entries = arguments.text(1)?;
+    let within_entry = arguments.text(2)?;
     if between_entries.is_empty() || within_entry.is_empty() || between_entries == within_entry {
         return Ok(Value::Null);
     }
@@ -367,7 +368,8 @@ fn split_to_map(arguments: Arguments) -> Outcome {
 }
 
 fn substring(arguments: Arguments) -> Outcome {
-    let (all, position) = (length_of(arguments.get(0)) as i64, arguments.integer(1)?);
+    let all = length_of(arguments.get(0)) as i64;
+    let position = arguments.integer(1)?;
     let start = if position < 0 {
         all + position
     } else {

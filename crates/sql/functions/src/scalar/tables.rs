@@ -16,7 +16,9 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "TABLE":
 /// Enumerates combinations as a bitmask over the non-NULL elements, last element lowest.
 fn cube(arguments: Arguments) -> Outcome<Vec<Value>> {
     let columns = arguments.items(0);
-    let (mut rows, mut row, mut size) = (Vec::new(), vec![Value::Null; columns.len()], 0);
+    let mut rows = Vec::new();
+    let mut row = vec![Value::Null; columns.len()];
+    let mut size = 0;
     loop {
         let next = Value::array(row.iter().cloned());
         add_element_size(&next, &mut size)?;

@@ -35,7 +35,8 @@ fn validate_component<'a>(part: &'a str, also: &str) -> Option<&'a str> {
 
 impl<'a> Uri<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Uri<'a>> {
-        let (mut uri, mut rest) = (Uri::default(), text);
+        let mut uri = Uri::default();
+        let mut rest = text;
         if let Some((before, fragment)) = rest.split_once('#') {
             (rest, uri.fragment) = (before, Some(validate_component(fragment, RESERVED)?));
         }

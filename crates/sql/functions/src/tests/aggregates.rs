@@ -116,7 +116,8 @@ fn the_mean_of_large_integers_does_not_overflow() {
 #[test]
 fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
     let sum = aggregate("SUM(CAST(I AS DECIMAL(2, 0)))");
-    let (mut state, mut fatal) = (fold(&sum, [Some(99)]), Vec::new());
+    let mut state = fold(&sum, [Some(99)]);
+    let mut fatal = Vec::new();
     sum.add(
         &mut state,
         &[100.into()],
@@ -142,10 +143,8 @@ fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
 fn many_distinct_values_are_estimated_in_a_state_of_fixed_size() {
     let count = aggregate("COUNT_DISTINCT(I)");
     assert_eq!(count.state_type(), &SqlType::array(SqlType::Integer));
-    let (mut state, other) = (
-        fold(&count, (0..4000).map(Some)),
-        fold(&count, (2000..40_000).map(Some)),
-    );
+    let mut state = fold(&count, (0..4000).map(Some));
+    let other = fold(&count, (2000..40_000).map(Some));
     assert!(count.result(&state).as_i64().unwrap().abs_diff(4000) < 100);
     count.merge(&mut state, &other, &mut drop);
     assert!(count.result(&state).as_i64().unwrap().abs_diff(40_000) < 1000);

@@ -78,7 +78,8 @@ fn edge_values(type_name: &str) -> &'static [&'static str] {
 
 #[test]
 fn no_function_panics_on_edge_values() {
-    let (settings, mut compiled) = (Settings::default(), 0);
+    let settings = Settings::default();
+    let mut compiled = 0;
     for function in functions()
         .iter()
         .filter(|function| function.kind == FunctionKind::Scalar)

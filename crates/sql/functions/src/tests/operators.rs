@@ -240,7 +240,8 @@ fn insert_coercion_is_lossless() {
 
 #[test]
 fn decimal_keys_are_normalized_to_the_column_scale() {
-    let (settings, mut row) = (Settings::default(), vec![Value::Null; 5]);
+    let settings = Settings::default();
+    let mut row = vec![Value::Null; 5];
     row.push("1.5".parse::<bigdecimal::BigDecimal>().unwrap().into());
     let key = compiler(&settings)
         .compile(&parse_expression("N").unwrap(), "Group By")

@@ -72,8 +72,8 @@ fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult 
         depth: parser.depths.pop().unwrap_or(1),
         operator,
     };
-    let (mut alternatives, mut conditions) =
-        (Vec::new(), vec![operand(parser, first, Span::default())]);
+    let mut alternatives = Vec::new();
+    let mut conditions = vec![operand(parser, first, Span::default())];
     loop {
         if !parser.peek().is("AND") {
             let operator = conditions[0].operator;
@@ -253,7 +253,8 @@ fn parse_like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
     let pattern = value(parser)?;
     let mut escape = None;
     if parser.ahead(1).kind == TokenKind::String && parser.eat("ESCAPE") {
-        let (place, text) = (parser.peek().place, parser.string()?);
+        let place = parser.peek().place;
+        let text = parser.string()?;
         escape = text.chars().next();
         if text.encode_utf16().count() != 1 {
             parser.refuse(
@@ -549,7 +550,8 @@ pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
 fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name;
     parser.advance();
-    let (mut is_first, mut saw_lambda) = (true, false);
+    let mut is_first = true;
+    let mut saw_lambda = false;
     let arguments = if parser.eat_all(&["*", ")"]) {
         Vec::new()
     } else {
@@ -558,7 +560,8 @@ fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             if (is_lambda && is_first) || (saw_lambda && !is_lambda) {
                 return Err(parser.expected("the lambdas after all other arguments"));
             }
-            (is_first, saw_lambda) = (false, is_lambda);
+            is_first = false;
+            saw_lambda = is_lambda;
             if is_lambda {
                 parse_lambda(parser)
             } else {

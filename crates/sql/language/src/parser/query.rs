@@ -143,7 +143,8 @@ fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
 fn parse_relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let source = parser.source_name()?;
     // EMIT and PARTITION are not reserved, so disambiguate with the following token.
-    let (next, after) = (parser.peek(), parser.ahead(1));
+    let next = parser.peek();
+    let after = parser.ahead(1);
     let is_clause =
         (next.is("EMIT") && parser.is_identifier(1) && !after.is("EMIT") && !after.is("PARTITION"))
             || (next.is("PARTITION") && after.is("BY"));

@@ -41,7 +41,8 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
     while depth <= MAX_DEPTH
         && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"])))
     {
-        (result, depth) = (SqlType::array(result), depth + 1);
+        result = SqlType::array(result);
+        depth = depth + 1;
     }
     parser.leave();
     if depth > MAX_DEPTH {

@@ -381,7 +381,8 @@ fn parse_values(
 
 fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if let Some(kind) = connector_kind(parser, "CONNECTOR") {
-        let (if_not_exists, name) = (if_not_exists(parser), parser.identifier()?);
+        let if_not_exists = if_not_exists(parser);
+        let name = parser.identifier()?;
         if !parser.peek().is("WITH") {
             parser.expect("WITH")?;
         }
@@ -393,7 +394,8 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
         });
     }
     if parser.eat("TYPE") {
-        let (if_not_exists, name) = (if_not_exists(parser), parser.identifier()?);
+        let if_not_exists = if_not_exists(parser);
+        let name = parser.identifier()?;
         parser.expect("AS")?;
         return Ok(Statement::CreateType {
             name,
@@ -401,7 +403,8 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
             if_not_exists,
         });
     }
-    let (or_replace, is_source) = (parser.eat_all(&["OR", "REPLACE"]), parser.eat("SOURCE"));
+    let or_replace = parser.eat_all(&["OR", "REPLACE"]);
+    let is_source = parser.eat("SOURCE");
     let kind = source_kind(parser).ok_or_else(|| {
         parser.expected("STREAM, TABLE, TYPE, SOURCE CONNECTOR or SINK CONNECTOR")
     })?;
@@ -507,7 +510,8 @@ pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> 
 }
 
 fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableElement]) {
-    let (mut seen, mut reported) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    let mut reported = HashSet::new();
     let repeated: Vec<_> = elements
         .iter()
         .map(|element| &element.name)
@@ -530,7 +534,8 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
             "is a 'KEY' column: please use 'PRIMARY KEY' for tables.",
         ),
     };
-    let (mut has_all_headers, mut header_keys) = (false, HashSet::new());
+    let mut has_all_headers = false;
+    let mut header_keys = HashSet::new();
     for TableElement {
         name: Identifier { name, place },
         constraint,

@@ -14,7 +14,8 @@ use crate::name::Name;
 impl Query {
     /// Returns the first reference to each topic or source, excluding CTEs.
     pub fn tables(&self) -> Vec<Identifier> {
-        let (mut tables, mut seen) = (NameCollector::from_query(self).tables, HashSet::new());
+        let mut tables = NameCollector::from_query(self).tables;
+        let mut seen = HashSet::new();
         tables.shared_sort_by_key(|table| table.place.start);
         tables.retain(|table| seen.insert(table.name.clone()));
         tables

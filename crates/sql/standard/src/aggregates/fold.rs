@@ -105,7 +105,8 @@ impl<F: Fold> Accumulator for SlidingAccumulator<F> {
 
     fn remove_oldest(&mut self) -> Outcome<()> {
         if self.older.is_empty() {
-            (self.of_newer, self.stack_bytes) = (None, 0);
+            self.of_newer = None;
+            self.stack_bytes = 0;
             self.older = std::mem::take(&mut self.newer);
             self.older.reverse();
             let mut below = None;

@@ -111,7 +111,8 @@ impl Accumulator for Mode {
         if count > self.best_count
             || (count == self.best_count && compare(value, &self.best) == self.winner_of_tie)
         {
-            (self.best, self.best_count) = (value.clone(), count);
+            self.best = value.clone();
+            self.best_count = count;
         }
         Ok(())
     }

@@ -129,7 +129,8 @@ struct List {
 
 impl Accumulator for List {
     fn add(&mut self, arguments: &[Value]) -> Outcome<()> {
-        let (value, items) = (argument(arguments, 0), self.items.get_or_insert_default());
+        let value = argument(arguments, 0);
+        let items = self.items.get_or_insert_default();
         let is_full = items.len() >= self.keep.limit;
         if (self.keep.skips_null && value.is_null()) || (is_full && !self.keep.is_latest) {
             return Ok(());

@@ -82,7 +82,8 @@ pub(super) fn interval_parts(interval: &[Value]) -> [i128; 2] {
 }
 
 pub(super) fn interval_quotient([months, micros]: [i128; 2], divisor: i64) -> Outcome {
-    let (whole_months, rest) = (months / i128::from(divisor), months % i128::from(divisor));
+    let whole_months = months / i128::from(divisor);
+    let rest = months % i128::from(divisor);
     let micros = rounded_quotient(&(BigInt::from(rest) * MONTH_US + micros), divisor);
     match (whole_months.to_i64(), micros.to_i64()) {
         (Some(months), Some(micros)) => Ok(Value::structure([months.into(), micros.into()])),

@@ -225,19 +225,15 @@ impl<T: Sample> Samples<T> {
         let Some(fraction) = fraction else {
             return Ok(Value::Null);
         };
-        let (fraction, count, whole) = (
-            fraction as u128,
-            self.ranked.len() as u128,
-            FRACTION_DENOMINATOR as u128,
-        );
+        let fraction = fraction as u128;
+        let count = self.ranked.len() as u128;
+        let whole = FRACTION_DENOMINATOR as u128;
         if self.quantiles.method == Method::Discrete {
             return Ok(self.at((fraction * count).div_ceil(whole).saturating_sub(1) as usize));
         }
         let position = fraction * (count - 1);
-        let (from, to) = (
-            self.at((position / whole) as usize),
-            self.at(position.div_ceil(whole) as usize),
-        );
+        let from = self.at((position / whole) as usize);
+        let to = self.at(position.div_ceil(whole) as usize);
         interpolate(&from, &to, &self.quantiles.input, (position % whole) as i64)
     }
 
@@ -319,7 +315,8 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
             Value::Timestamp(between(i64::from(*from) * DAY_MS, i64::from(*to) * DAY_MS))
         }
         (Value::Struct(from), Value::Struct(to)) => {
-            let (from, to) = (interval_parts(from), interval_parts(to));
+            let from = interval_parts(from);
+            let to = interval_parts(to);
             interval_quotient(
                 [weighted(from[0], to[0]), weighted(from[1], to[1])],
                 FRACTION_DENOMINATOR,
@@ -327,11 +324,10 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
         }
         _ if from == to => Value::Double(double_of(from)),
         _ => {
-            let (share, distance) = (
-                parts as f64 / FRACTION_DENOMINATOR as f64,
-                difference(to, from),
-            );
-            let (from, to) = (double_of(from), double_of(to));
+            let share = parts as f64 / FRACTION_DENOMINATOR as f64;
+            let distance = difference(to, from);
+            let from = double_of(from);
+            let to = double_of(to);
             Value::Double(if distance.is_finite() {
                 from + distance * share
             } else {

@@ -100,8 +100,9 @@ mod tests {
     #[test]
     fn ranks_are_those_of_a_sorted_list() {
         for (seed, spread) in [(1, 3), (2, 100), (3, u64::MAX)] {
-            let (mut random, mut ranked, mut sorted) =
-                (Random::new(seed), RankedMultiset::new(), Vec::new());
+            let mut random = Random::new(seed);
+            let mut ranked = RankedMultiset::new();
+            let mut sorted = Vec::new();
             for step in 0..6000 {
                 let grows = step < 500 || random.one_in(5) == (step > 2500);
                 if grows || sorted.is_empty() {

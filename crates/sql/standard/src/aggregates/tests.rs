@@ -112,7 +112,8 @@ fn run_binary(name: &str, ty: Type, first: &[Value], second: &[Value]) -> Outcom
 
 #[track_caller]
 fn assert_is(outcome: Outcome, expected: impl Into<Value>) {
-    let (actual, expected) = (outcome.unwrap(), expected.into());
+    let actual = outcome.unwrap();
+    let expected = expected.into();
     let is_close = matches!((&actual, &expected), (Value::Double(a), Value::Double(b)) if (a - b).abs() < 1e-12 * b.abs().max(1.0));
     let is_same = std::mem::discriminant(&actual) == std::mem::discriminant(&expected)
         && compare(&actual, &expected).is_eq();
@@ -129,7 +130,8 @@ fn assert_fatal(outcome: Outcome, words: &str) {
 
 /// Returns all valid calls of a function on two columns of type `ty` and constants.
 fn all_valid_calls(name: &str, ty: &Type) -> Vec<Resolved> {
-    let (first, second) = (column(0, ty.clone()), column(1, ty.clone()));
+    let first = column(0, ty.clone());
+    let second = column(1, ty.clone());
     let mut calls = vec![
         call(name, std::slice::from_ref(&first)),
         call(name, &[first.clone(), second.clone()]),
@@ -245,8 +247,9 @@ fn sliding_frame_matches_recomputation() {
             .into_iter()
             .flat_map(|name| all_valid_calls(name, &ty))
         {
-            let (mut sliding, mut running, mut start) =
-                (aggregate.start_sliding(), aggregate.start(), 0);
+            let mut sliding = aggregate.start_sliding();
+            let mut running = aggregate.start();
+            let mut start = 0;
             let expected = |rows: std::ops::Range<usize>| {
                 run(
                     Ok((aggregate.clone(), arguments.clone())),
@@ -457,7 +460,8 @@ fn statistics_are_shift_invariant() {
 
 #[test]
 fn statistics_that_are_not_defined_are_null() {
-    let (same, rising) = (values([0.1; 3]), values([1.0, 2.0, 3.0]));
+    let same = values([0.1; 3]);
+    let rising = values([1.0, 2.0, 3.0]);
     assert_is(
         run_unary("STDDEV", Type::Double, &[], &same[..1]),
         Value::Null,
@@ -552,10 +556,8 @@ fn a_median_lies_between_two_values_if_the_type_allows() {
 
 #[test]
 fn single_row_aggregates_pick_the_right_row() {
-    let (rows, keys) = (
-        values([None, Some(1), Some(2), Some(3), None]),
-        values([Some(9), Some(5), Some(5), None, Some(0)]),
-    );
+    let rows = values([None, Some(1), Some(2), Some(3), None]);
+    let keys = values([Some(9), Some(5), Some(5), None, Some(0)]);
     assert_is(run_binary("MAX_BY", Type::Integer, &rows, &keys), 1);
     assert_is(
         run_binary("MIN_BY", Type::Integer, &rows, &values([0, 7, 6, 6, 0])),
@@ -737,7 +739,8 @@ fn calls_with_other_constants_differ() {
 
 #[test]
 fn invalid_call_error_shows_the_usage() {
-    let (number, text) = (|| column(0, Type::Integer), || column(1, Type::String));
+    let number = || column(0, Type::Integer);
+    let text = || column(1, Type::String);
     let refusals = [
         (
             call("SUM", &[text()]),

@@ -168,10 +168,8 @@ impl Binder<'_> {
             .as_ref()
             .map(|filter| self.condition(filter, "FILTER"))
             .transpose()?;
-        let (order, mut within) = (
-            self.bind_sort_keys(&call.order_by)?,
-            self.bind_sort_keys(&call.within_group)?,
-        );
+        let order = self.bind_sort_keys(&call.order_by)?;
+        let mut within = self.bind_sort_keys(&call.within_group)?;
         for value in arguments
             .iter()
             .chain(&filter)

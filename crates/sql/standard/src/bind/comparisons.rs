@@ -39,7 +39,8 @@ impl Binder<'_> {
             }
             return self.bind_row_comparison(operator, lefts, rights);
         }
-        let (mut first, mut second) = (self.expression(left)?, self.expression(right)?);
+        let mut first = self.expression(left)?;
+        let mut second = self.expression(right)?;
         if is_record_time(left, &first) {
             let rounds_up = matches!(operator.symbol(), "<" | ">=");
             second = with_span(right.place, self.as_millis(second, rounds_up))?;

@@ -121,7 +121,8 @@ impl Binder<'_> {
                 .expression(base)
                 .and_then(|base| self.field_of(base, field)),
             ExprKind::Subscript { base, index } => {
-                let (base, index) = (self.expression(base)?, self.expression(index)?);
+                let base = self.expression(base)?;
+                let index = self.expression(index)?;
                 let index = check_subscript(&base.ty, index, &self.context);
                 self.part_of(base, |base| operators::subscript(base, index))
             }
@@ -184,7 +185,8 @@ impl Binder<'_> {
                 ))
             }
             ExprKind::In { value, list } => {
-                let (value, list) = (self.expression(value)?, self.all(list)?);
+                let value = self.expression(value)?;
+                let list = self.all(list)?;
                 list.iter().for_each(|item| self.check_base64(&value, item));
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
                     self.parts += value.walk().count().saturating_mul(list.len());
@@ -260,7 +262,8 @@ impl Binder<'_> {
         whens: &[(syntax::Expr, syntax::Expr)],
         default: Option<&syntax::Expr>,
     ) -> SqlResult<Expr> {
-        let (mut conditions, mut results) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut results = Vec::new();
         for (when, then) in whens {
             conditions.push(match operand {
                 Some(operand) => with_span(
@@ -276,7 +279,8 @@ impl Binder<'_> {
             |default| self.expression(default),
         )?);
         let (ty, results) = unify(results)?;
-        let (mut conditions, mut arguments) = (conditions.into_iter(), Vec::new());
+        let mut conditions = conditions.into_iter();
+        let mut arguments = Vec::new();
         for result in results {
             arguments.extend(conditions.next().into_iter().chain([result]));
         }

@@ -94,10 +94,8 @@ impl Binder<'_> {
             );
             table.push(row);
         }
-        let (set, is_total) = (
-            self.new_column(Type::BigInt),
-            self.new_column(Type::Boolean),
-        );
+        let set = self.new_column(Type::BigInt);
+        let is_total = self.new_column(Type::Boolean);
         let has_keys: Vec<ColumnId> = keys
             .iter()
             .map(|_| self.new_column(Type::Boolean))

@@ -62,7 +62,8 @@ impl Binder<'_> {
         {
             return;
         }
-        let (name, first_width) = (self.inferred_name(values), OnceLock::new());
+        let name = self.inferred_name(values);
+        let first_width = OnceLock::new();
         let message = format!(
             "{name} has numbers in strings, which are ordered as text, so '9' is above '10'; cast \
              it to DECIMAL or to TEXT"

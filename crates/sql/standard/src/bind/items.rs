@@ -113,7 +113,8 @@ impl Binder<'_> {
         value: Expr,
         aliases: &mut Aliases,
     ) -> Item {
-        let (place, columns) = (expression.place, &self.level.columns);
+        let place = expression.place;
+        let columns = &self.level.columns;
         let last = match &expression.kind {
             ExprKind::Path(path) => path.last(),
             ExprKind::Field { field, .. } => Some(field),

@@ -47,7 +47,8 @@ impl Binder<'_> {
                 format!("Two tables are called {twice}. Give each its own alias."),
             );
         }
-        let (mut conditions, mut merged) = (Vec::new(), Vec::new());
+        let mut conditions = Vec::new();
+        let mut merged = Vec::new();
         for name in shared_names(&join.condition, &left, &right, join.place) {
             let sides = [
                 self.merge(&mut left, &name)?,

@@ -98,10 +98,8 @@ impl Binder<'_> {
                 )
             })
             .collect();
-        let (sequence, is_tombstone) = (
-            self.new_column(Type::BigInt),
-            self.new_column(Type::Boolean),
-        );
+        let sequence = self.new_column(Type::BigInt);
+        let is_tombstone = self.new_column(Type::Boolean);
         let all = i64::MIN..=i64::MAX;
         let scan = Scan {
             table: position,

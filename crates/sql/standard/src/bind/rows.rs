@@ -38,8 +38,8 @@ pub(super) fn append_tiebreakers(mut first: Vec<SortKey>, ties: &[SortKey]) -> V
 impl Binder<'_> {
     /// Returns a column for each expression, adding computed columns to `rows` as needed.
     pub(super) fn columns_for(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Vec<ColumnId> {
-        let (output_columns, mut added) =
-            (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
+        let output_columns = rows.plan.output_columns();
+        let mut added = Vec::<(ColumnId, Expr)>::new();
         let mut columns = Vec::new();
         for value in values {
             let own = value.as_column().filter(|id| {
@@ -119,7 +119,8 @@ impl Binder<'_> {
         {
             calls.push((*key, self.simple_call("MIN", *key)?.1));
         }
-        let (keys, mut order) = (self.keys_of(rows, &keys), Vec::new());
+        let keys = self.keys_of(rows, &keys);
+        let mut order = Vec::new();
         if let Some(first) = rows.order.first().filter(|_| !keys.is_empty()) {
             let (column, call) = self.simple_call(
                 if first.is_descending { "MAX" } else { "MIN" },
@@ -132,7 +133,8 @@ impl Binder<'_> {
             order.extend(keys.iter().copied().map(SortKey::ascending));
         }
         rows.plan.push(Op::Aggregate(Grouping { keys, calls }));
-        (rows.order, rows.time) = (order, None);
+        rows.order = order;
+        rows.time = None;
         Ok(())
     }
 

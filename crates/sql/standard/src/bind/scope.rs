@@ -126,13 +126,11 @@ pub(super) fn dotted_source_columns<'a>(
         return Vec::new();
     }
     let is_named = |topic: &str| {
-        let (mut own, mut wanted) = (
-            topic.rsplit('.'),
-            qualifier
-                .iter()
-                .rev()
-                .flat_map(|part| part.name.rsplit('.')),
-        );
+        let mut own = topic.rsplit('.');
+        let mut wanted = qualifier
+            .iter()
+            .rev()
+            .flat_map(|part| part.name.rsplit('.'));
         wanted.all(|part| {
             own.next()
                 .is_some_and(|own| equals_ignoring_case(own, part))

@@ -69,7 +69,8 @@ impl Binder<'_> {
         let mut rows = Rows::default();
         if let Some(from) = &select.from {
             let source = self.relation(from)?;
-            (rows, self.level.columns) = (source.rows, source.columns);
+            rows = source.rows;
+            self.level.columns = source.columns;
         }
         let bounds = select.window.as_ref().map(|_| self.declare_bounds());
         let items = self.items(select)?;
@@ -214,12 +215,10 @@ impl Binder<'_> {
     }
 
     fn is_shadowed(&self, key: &Expr) -> bool {
-        let (
-            SelectScope {
-                columns, aliases, ..
-            },
-            used,
-        ) = (&self.level, key.columns());
+        let SelectScope {
+            columns, aliases, ..
+        } = &self.level;
+        let used = key.columns();
         let mut names = columns
             .iter()
             .filter(|column| used.contains(&column.id))
@@ -242,7 +241,9 @@ impl Binder<'_> {
         let calls = std::mem::take(&mut self.level.calls);
         self.level.is_trial = true;
         let value = self.expression(expression);
-        (self.level.grouped, self.level.calls, self.level.is_trial) = (Some(grouped), calls, false);
+        self.level.grouped = Some(grouped);
+        self.level.calls = calls;
+        self.level.is_trial = false;
         self.lacks_name.set(false);
         value
             .ok()
@@ -268,10 +269,8 @@ impl Binder<'_> {
                 .map(|it| self.condition(it, clause))
                 .transpose()
         };
-        let (having, qualify) = (
-            condition(&select.having, "HAVING")?,
-            condition(&select.qualify, "QUALIFY")?,
-        );
+        let having = condition(&select.having, "HAVING")?;
+        let qualify = condition(&select.qualify, "QUALIFY")?;
         for (value, clause, text) in [
             (&having, "HAVING", &select.having),
             (&qualify, "QUALIFY", &select.qualify),
@@ -514,10 +513,8 @@ impl Binder<'_> {
         }
         let order = self.sort_keys(&mut rows, bind_after_grouping.order);
         if !bind_after_grouping.distinct_on.is_empty() {
-            let (partition, order) = (
-                self.columns_for(&mut rows, bind_after_grouping.distinct_on),
-                append_tiebreakers(order.clone(), &rows.order),
-            );
+            let partition = self.columns_for(&mut rows, bind_after_grouping.distinct_on);
+            let order = append_tiebreakers(order.clone(), &rows.order);
             self.keep_first(&mut rows, &partition, order);
         }
         rows.sort(order);

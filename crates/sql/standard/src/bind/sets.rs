@@ -11,7 +11,8 @@ use crate::plan::{Op, Plan, Set, SortKey};
 use crate::types::Type;
 
 pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
-    let (left, right) = (left.outputs.len(), right.outputs.len());
+    let left = left.outputs.len();
+    let right = right.outputs.len();
     if left == right {
         Ok(())
     } else {
@@ -39,7 +40,8 @@ impl Binder<'_> {
         [mut left, mut right]: [Relation; 2],
     ) -> SqlResult<Relation> {
         check_widths(&left, &right)?;
-        let (mut types, mut values) = (Vec::new(), [Vec::new(), Vec::new()]);
+        let mut types = Vec::new();
+        let mut values = [Vec::new(), Vec::new()];
         for (one, other) in left.outputs.iter().zip(&right.outputs) {
             let pair = unify(vec![
                 self.constant_or_column(&left.rows, one.id),
@@ -98,11 +100,9 @@ impl Binder<'_> {
         for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
             part.push(self.column_for(side, literal(is_right.into())));
         }
-        let (operator, keys, is_right) = (
-            set.operator,
-            set.columns.clone(),
-            self.new_column(Type::Boolean),
-        );
+        let operator = set.operator;
+        let keys = set.columns.clone();
+        let is_right = self.new_column(Type::Boolean);
         set.columns.push(is_right);
         let mut rows = combine_rows(
             Set {
@@ -116,7 +116,8 @@ impl Binder<'_> {
             self.simple_call("MIN", is_right)?,
             self.simple_call("MAX", is_right)?,
         ];
-        let (on_left, on_right) = (self.column(calls[0].0).negated(), self.column(calls[1].0));
+        let on_left = self.column(calls[0].0).negated();
+        let on_right = self.column(calls[1].0);
         self.group(&mut rows, keys, calls)?;
         rows.plan.filter(match operator {
             SetOperator::Union => Vec::new(),
@@ -147,7 +148,8 @@ impl Binder<'_> {
                 format!("Every row of VALUES needs {width} values, as the first has."),
             );
         }
-        let (mut bound, mut outputs) = (vec![Vec::new(); rows.len()], Vec::new());
+        let mut bound = vec![Vec::new(); rows.len()];
+        let mut outputs = Vec::new();
         for index in 0..width {
             let values = rows
                 .iter()

@@ -128,10 +128,8 @@ impl Binder<'_> {
         keys: &[Expr],
         gap: i64,
     ) -> SqlResult<[ColumnId; 2]> {
-        let (mut partition, time) = (
-            self.columns_for(rows, keys.to_vec()),
-            self.column_for(rows, time),
-        );
+        let mut partition = self.columns_for(rows, keys.to_vec());
+        let time = self.column_for(rows, time);
         let order = append_tiebreakers(vec![SortKey::ascending(time)], &rows.order);
         let previous = self.add_window(
             rows,

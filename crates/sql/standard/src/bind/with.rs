@@ -39,7 +39,8 @@ impl Binder<'_> {
         };
         rename(&mut relation.outputs, table)?;
         self.shared.push(relation.rows.plan);
-        let (name, index) = (table.name.name.clone(), Some(self.shared.len() - 1));
+        let name = table.name.name.clone();
+        let index = Some(self.shared.len() - 1);
         self.common.push(CommonTable {
             name,
             outputs: relation.outputs,
@@ -177,7 +178,8 @@ impl Binder<'_> {
             return Ok(None);
         };
         let is_first = !std::mem::replace(&mut table.is_used, true);
-        let (mut outputs, mut order) = (table.outputs.clone(), table.order.clone());
+        let mut outputs = table.outputs.clone();
+        let mut order = table.order.clone();
         let Some(index) = table.index else {
             if !is_first {
                 return reject_at(
@@ -254,7 +256,8 @@ fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> 
         );
     }
     for (output, name) in outputs.iter_mut().zip(&table.columns) {
-        (output.name, output.heading) = (name.name.clone(), name.name.clone());
+        output.name = name.name.clone();
+        output.heading = name.name.clone();
     }
     Ok(())
 }

@@ -88,7 +88,8 @@ fn any_value(random: &mut Random, ty: &Type) -> Value {
         ],
     );
     let short = pick(random, &[i32::MIN, -1, 0, 1, 256, i32::MAX]);
-    let (sign, length) = (pick(random, &[1_i32, -1]), random.below(4));
+    let sign = pick(random, &[1_i32, -1]);
+    let length = random.below(4);
     match ty {
         _ if random.one_in(8) => Value::Null,
         Type::Null => Value::Null,
@@ -165,7 +166,8 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
         for (id, value) in values.iter().enumerate() {
             insert.execute((id as i64, to_sqlite(value))).unwrap();
         }
-        let (mut rows, mut count) = (pairs.query([]).unwrap(), 0);
+        let mut rows = pairs.query([]).unwrap();
+        let mut count = 0;
         while let Some(row) = rows.next().unwrap() {
             let [left, right] =
                 [0_usize, 1].map(|column| &values[row.get::<_, i64>(column).unwrap() as usize]);

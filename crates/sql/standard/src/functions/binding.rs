@@ -52,7 +52,8 @@ impl<'a> Call<'a> {
         required: usize,
         parameters: &[Param],
     ) -> SqlResult<Call<'a>> {
-        let (most, given) = (parameters.len(), self.arguments.len());
+        let most = parameters.len();
+        let given = self.arguments.len();
         if !(required..=most).contains(&given) {
             let count = if required == most {
                 most.to_string()
@@ -89,7 +90,8 @@ impl<'a> Call<'a> {
         } else {
             argument
         };
-        let (ty, is_null) = (&argument.ty, argument.ty == Type::Null);
+        let ty = &argument.ty;
+        let is_null = argument.ty == Type::Null;
         let wanted = match takes {
             Param::Any => return Ok(argument),
             Param::Timestamp => return to_timestamp(argument, self.name),

@@ -246,10 +246,8 @@ fn extract_field(
     let source = typed_time_of_day(days_as_interval(
         call.arguments.remove(call.arguments.len() - 1),
     )?)?;
-    let (identity, places) = (
-        format!("{} {}", call.identity, field.names[0]),
-        field.places,
-    );
+    let identity = format!("{} {}", call.identity, field.names[0]);
+    let places = field.places;
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
             return Ok(Expr::strict_call(
@@ -303,8 +301,10 @@ fn age(mut call: Call) -> SqlResult<Expr> {
     }
     call.takes(&[Timestamp, Timestamp])?
         .build(Type::Interval, |values| {
-            let (end, start) = (integer(&values[0]), integer(&values[1]));
-            let (earlier, later) = (start.min(end), start.max(end));
+            let end = integer(&values[0]);
+            let start = integer(&values[1]);
+            let earlier = start.min(end);
+            let later = start.max(end);
             let micros = (later - start_of_month(months(later))?)
                 - (earlier - start_of_month(months(earlier))?);
             let (borrowed, (year, month, _)) = (i64::from(micros < 0), civil(days(earlier)));
@@ -403,7 +403,8 @@ fn date_diff(call: Call) -> SqlResult<Expr> {
         call.takes(&[Text, Timestamp, Timestamp])?,
         Type::BigInt,
         |unit, values| {
-            let (start, end) = (integer(&values[0]), integer(&values[1]));
+            let start = integer(&values[0]);
+            let end = integer(&values[1]);
             let count = match unit {
                 Interval::WEEK => Some((days(end) - days(start)) / 7),
                 Interval { months: 0, micros } => {

@@ -20,7 +20,8 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     else {
         return Err(call.refusal("is not a scalar function"));
     };
-    let (name, variants) = (function.name, function.variants());
+    let name = function.name;
+    let variants = function.variants();
     let pattern = call.arguments.get(1).and_then(constant_text);
     if name.contains("_TIME") && pattern.is_some_and(|pattern| pattern.contains("SSSS")) {
         call.context.warnings.add(&format!(

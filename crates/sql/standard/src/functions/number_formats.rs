@@ -79,11 +79,9 @@ impl Template {
         };
         let [mode, prefix, sign, whole, fraction, trailing_sign, suffix] =
             parts.extract::<7>().1.map(str::to_owned);
-        let (is_unpadded, has_leading_sign, fraction) = (
-            !mode.is_empty(),
-            !sign.is_empty(),
-            fraction.replace('.', ""),
-        );
+        let is_unpadded = !mode.is_empty();
+        let has_leading_sign = !sign.is_empty();
+        let fraction = fraction.replace('.', "");
         Ok(Template {
             is_unpadded,
             prefix,
@@ -107,10 +105,8 @@ impl Template {
             (sign, false) => ("", if sign == "S" { "+" } else { blank }),
         };
         let (whole, fraction) = self.digits(&to_plain_string(&rounded.abs()));
-        let (padding, point) = (
-            blank.repeat(self.whole.len() - whole.len()),
-            if self.fraction.is_empty() { "" } else { "." },
-        );
+        let padding = blank.repeat(self.whole.len() - whole.len());
+        let point = if self.fraction.is_empty() { "" } else { "." };
         format!(
             "{}{padding}{before}{whole}{point}{fraction}{after}{}",
             self.prefix, self.suffix
@@ -133,7 +129,8 @@ impl Template {
         }
         .chars()
         .collect();
-        let (mut places, mut shown) = (self.whole.clone(), String::new());
+        let mut places = self.whole.clone();
+        let mut shown = String::new();
         while !digits.is_empty() || places.contains('0') {
             match places.pop() {
                 Some(',') => shown.insert(0, ','),

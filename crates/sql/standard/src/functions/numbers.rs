@@ -186,12 +186,10 @@ fn domain_checked_call(
 
 /// Bucket 0 is before the first bound, and bucket `count + 1` starts at the second.
 fn width_bucket(values: &[Value]) -> Outcome {
-    let (number, start, end, count) = (
-        exact(&values[0])?,
-        exact(&values[1])?,
-        exact(&values[2])?,
-        integer(&values[3]),
-    );
+    let number = exact(&values[0])?;
+    let start = exact(&values[1])?;
+    let end = exact(&values[2])?;
+    let count = integer(&values[3]);
     if count <= 0 || start == end {
         return no_value("WIDTH_BUCKET needs two different bounds and a positive count");
     }
@@ -226,7 +224,8 @@ fn logarithm(call: Call) -> SqlResult<Expr> {
         return domain_checked_call(call, f64::ln, |number| number <= 0.0);
     }
     call.build(Type::Double, |values| {
-        let (base, number) = (double(&values[0]), double(&values[1]));
+        let base = double(&values[0]);
+        let number = double(&values[1]);
         if base <= 0.0 || base == 1.0 || number <= 0.0 {
             return no_value(format!(
                 "LOG is not defined for {} and {}",

@@ -44,8 +44,11 @@ enum Like {
 
 impl Like {
     fn new(pattern: &str, escape: Option<char>, ignores_case: bool) -> Result<Like, String> {
-        let (mut characters, mut parts, mut part) = (pattern.chars(), Vec::new(), String::new());
-        let (mut regex, mut needs_regex) = (String::from(r"\A"), ignores_case);
+        let mut characters = pattern.chars();
+        let mut parts = Vec::new();
+        let mut part = String::new();
+        let mut regex = String::from(r"\A");
+        let mut needs_regex = ignores_case;
         while let Some(character) = characters.next() {
             let literal = match character {
                 _ if Some(character) == escape => characters
@@ -238,13 +241,13 @@ fn replace(call: Call) -> SqlResult<Expr> {
     } else {
         ""
     };
-    let (patterns, most) = (
-        compile_regex_arg(&call, flags)?,
-        if flags.contains('g') { usize::MAX } else { 1 },
-    );
+    let patterns = compile_regex_arg(&call, flags)?;
+    let most = if flags.contains('g') { usize::MAX } else { 1 };
     call.build(Type::String, move |values| {
         patterns.with(&values[1], |pattern| {
-            let (whole, mut replaced, mut copied) = (text(&values[0]), String::new(), 0);
+            let whole = text(&values[0]);
+            let mut replaced = String::new();
+            let mut copied = 0;
             for groups in pattern.captures_iter(whole).take(most) {
                 let place = groups.get_match().range();
                 replaced += &whole[copied..place.start];

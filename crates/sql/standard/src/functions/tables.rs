@@ -69,7 +69,8 @@ pub(crate) fn table_function(
 }
 
 fn cube(call: Call) -> SqlResult<Expr> {
-    let (name, settings) = (call.name, call.context.settings);
+    let name = call.name;
+    let settings = call.context.settings;
     let [list] = call.takes(&[List])?.into_arguments().map(to_display_expr);
     let types = [list.ty.clone()];
     let function = stream_plan::compiler(&types, settings)
@@ -136,11 +137,9 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
 fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     call.takes(&[Timestamp, Timestamp, Span])?
         .build(Type::array(Type::Timestamp), move |values| {
-            let (start, end, step) = (
-                integer(&values[0]),
-                integer(&values[1]),
-                Interval::from_value(&values[2]),
-            );
+            let start = integer(&values[0]);
+            let end = integer(&values[1]);
+            let step = Interval::from_value(&values[2]);
             if step.length() == 0 {
                 return zero_step_error();
             }

@@ -368,7 +368,8 @@ fn the_manual_names_every_function() {
         .filter(|name| !listed(aggregates).contains(*name))
         .collect();
     assert!(unlisted.is_empty(), "missing aggregates: {unlisted:?}");
-    let (ours, of_streams) = (listed(scalars), listed(&of_streams));
+    let ours = listed(scalars);
+    let of_streams = listed(&of_streams);
     let is_operator = |name: &str| {
         matches!(
             name,

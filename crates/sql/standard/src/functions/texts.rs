@@ -304,7 +304,8 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
     }
     call.takes_at_least(2, &[Text, Integer, Text])?
         .build(Type::String, move |values| {
-            let (target, padding) = (integer(&values[1]).max(0), values.get(2).map_or(" ", text));
+            let target = integer(&values[1]).max(0);
+            let padding = values.get(2).map_or(" ", text);
             let kept = split_after(text(&values[0]), target).0;
             let missing = if padding.is_empty() {
                 0
@@ -326,7 +327,9 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
 }
 
 fn replace(values: &[Value]) -> Outcome {
-    let (whole, old, new) = (text(&values[0]), text(&values[1]), text(&values[2]));
+    let whole = text(&values[0]);
+    let old = text(&values[1]);
+    let new = text(&values[2]);
     if old.is_empty() {
         return Ok(values[0].clone());
     }
@@ -344,7 +347,8 @@ fn replace(values: &[Value]) -> Outcome {
 
 /// `TRANSLATE`. Characters without a replacement are removed.
 fn translate(values: &[Value]) -> Outcome {
-    let (mut counterparts, mut replacements) = (HashMap::new(), text(&values[2]).chars());
+    let mut counterparts = HashMap::new();
+    let mut replacements = text(&values[2]).chars();
     for character in text(&values[1]).chars() {
         counterparts.entry(character).or_insert(replacements.next());
     }
@@ -358,16 +362,16 @@ fn translate(values: &[Value]) -> Outcome {
 }
 
 fn repeat(values: &[Value]) -> Outcome {
-    let (part, times) = (
-        text(&values[0]),
-        usize::try_from(integer(&values[1]).max(0)).unwrap_or(usize::MAX),
-    );
+    let part = text(&values[0]);
+    let times = usize::try_from(integer(&values[1]).max(0)).unwrap_or(usize::MAX);
     check_bytes(part.len().saturating_mul(times))?;
     Ok(part.repeat(if part.is_empty() { 0 } else { times }).into())
 }
 
 fn split_part(values: &[Value]) -> Outcome {
-    let (whole, delimiter, position) = (text(&values[0]), text(&values[1]), integer(&values[2]));
+    let whole = text(&values[0]);
+    let delimiter = text(&values[1]);
+    let position = integer(&values[2]);
     let index = match position {
         0 => return no_value("The position of SPLIT_PART must not be 0"),
         _ if delimiter.is_empty() => {

@@ -83,7 +83,8 @@ fn piece(format: impl Into<String>) -> FormatSegment {
 
 /// Translates the DuckDB format specifiers that differ from jiff's.
 fn from_strftime(format: &str) -> Vec<FormatSegment> {
-    let (mut characters, mut translated) = (format.chars(), String::new());
+    let mut characters = format.chars();
+    let mut translated = String::new();
     while let Some(character) = characters.next() {
         translated.push(character);
         match (character == '%').then(|| characters.next()).flatten() {
@@ -100,7 +101,8 @@ fn from_strftime(format: &str) -> Vec<FormatSegment> {
 }
 
 fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
-    let (mut rest, mut pieces) = (template, Vec::new());
+    let mut rest = template;
+    let mut pieces = Vec::new();
     while let Some(first) = rest.chars().next() {
         let is_unpadded = begins_with(rest, "FM");
         let (next, length) = match pattern(if is_unpadded { &rest[2..] } else { rest }, is_unpadded)

@@ -129,7 +129,8 @@ fn multiply_unit(unit: Interval, amount: Expr) -> SqlResult<Expr> {
 /// `TIMESTAMPADD(unit, amount, time)` and its relatives.
 fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Number, Any])?;
-    let (name, unit) = (call.name, call.unit(0)?);
+    let name = call.name;
+    let unit = call.unit(0)?;
     let [_, amount, time] = call.into_arguments();
     let time = if *ty == Type::Time {
         coerce(time, ty)?
@@ -141,7 +142,8 @@ fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr>
 
 /// Shifts a date or date string to a DATE, like ksqlDB. Other inputs keep their time of day.
 fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
-    let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
+    let name = call.name;
+    let is_timestamp = *call.ty(2) == Type::Timestamp;
     let is_date = |spelled: &str| spelled.trim().len() <= "2026-01-31".len();
     let spelled = call
         .arguments
@@ -188,7 +190,9 @@ fn date(values: &[Value]) -> Outcome<i32> {
 
 /// Returns the microseconds of hour, minute and second arguments.
 fn make_time(values: &[Value]) -> Outcome<i64> {
-    let (hour, minute, seconds) = (integer(&values[0]), integer(&values[1]), double(&values[2]));
+    let hour = integer(&values[0]);
+    let minute = integer(&values[1]);
+    let seconds = double(&values[2]);
     if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {
         return no_value(format!(
             "There is no time {hour:02}:{minute:02}:{seconds:02}"

@@ -42,7 +42,8 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     if is_temporal(&left.ty) || is_temporal(&right.ty) {
         return time_arithmetic::arithmetic(operator, left, right);
     }
-    let (left, right) = (parse_if_numeric(left), parse_if_numeric(right));
+    let left = parse_if_numeric(left);
+    let right = parse_if_numeric(right);
     if !left.ty.is_number() || !right.ty.is_number() {
         return Err(unsupported(
             operator,

@@ -211,10 +211,8 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Opt
             })
         }
         (Type::Map(from_key, from), Type::Map(to_key, to)) => {
-            let (of_key, of_value) = (
-                conversion(from_key, to_key, digits)?,
-                conversion(from, to, digits)?,
-            );
+            let of_key = conversion(from_key, to_key, digits)?;
+            let of_value = conversion(from, to, digits)?;
             conversion_from_fn(move |map| {
                 let Value::Map(entries) = map else {
                     return Ok(Value::Null);

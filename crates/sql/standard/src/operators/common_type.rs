@@ -104,7 +104,8 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
         values = values.into_iter().map(parse_if_numeric).collect();
     }
     let has_time_text = values.iter().any(|value| value.ty.is_time_text());
-    let (mut common, mut are_constants) = (Type::Null, true);
+    let mut common = Type::Null;
+    let mut are_constants = true;
     for value in values.iter_mut().filter(|value| value.ty != Type::Null) {
         if has_time_text
             && let Some(text) = constant_text(value).filter(|text| parse_instant(text).is_some())

@@ -174,7 +174,8 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
     let can_repeat = value.walk().nth(SMALL_EXPRESSION).is_none() && !value.walk().any(is_volatile);
     let uses_sets = list.len() > MAX_LINEAR_SEARCH_ITEMS || !can_repeat;
     // Items may coerce the value differently, so build one lookup set per coercion.
-    let (mut tests, mut sets) = (Vec::new(), Vec::<(Expr, Type, Vec<Value>)>::new());
+    let mut tests = Vec::new();
+    let mut sets = Vec::<(Expr, Type, Vec<Value>)>::new();
     for item in &list {
         let (wanted, item) = comparable_item(&value, item)?;
         match item.as_constant().filter(|_| uses_sets) {

@@ -43,13 +43,14 @@ pub(crate) fn decimal_type(whole: i64, scale: i64) -> Type {
 }
 
 pub(super) fn common_decimal_type(left: &Type, right: &Type) -> Type {
-    let (left, right) = (digit_counts(left), digit_counts(right));
+    let left = digit_counts(left);
+    let right = digit_counts(right);
     decimal_type(left.0.max(right.0), left.1.max(right.1))
 }
 
 pub(super) fn result_type(operator: ArithmeticOperator, left: &Type, right: &Type) -> Type {
-    let ((left_whole, left_scale), (right_whole, right_scale)) =
-        (digit_counts(left), digit_counts(right));
+    let (left_whole, left_scale) = digit_counts(left);
+    let (right_whole, right_scale) = digit_counts(right);
     let scale = left_scale.max(right_scale);
     match operator {
         ArithmeticOperator::Add | ArithmeticOperator::Subtract => {
@@ -131,8 +132,8 @@ fn unscaled(number: &BigDecimal, scale: i64) -> BigInt {
 /// Divides exactly if the quotient terminates. Otherwise keeps [`QUOTIENT_DIGITS`] significant
 /// digits, and at least the operands' scale, ignoring their trailing zeros.
 fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
-    let ((dividend, left_scale), (divisor, right_scale)) =
-        (left.as_bigint_and_scale(), right.as_bigint_and_scale());
+    let (dividend, left_scale) = left.as_bigint_and_scale();
+    let (divisor, right_scale) = right.as_bigint_and_scale();
     // A terminating quotient gains at most one place per factor 2 or 5 of the divisor.
     let more = divisor.bits() as i64;
     let shifted = unscaled(left, left_scale + more);
@@ -155,10 +156,8 @@ fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
 
 /// Caps the digit count, so that repeated multiplication cannot grow without bound.
 fn limit_digits(number: BigDecimal) -> Outcome<BigDecimal> {
-    let (bits, scale) = (
-        number.as_bigint_and_scale().0.bits(),
-        number.fractional_digit_count(),
-    );
+    let bits = number.as_bigint_and_scale().0.bits();
+    let scale = number.fractional_digit_count();
     if bits < 1000 && scale.abs() < 1000 {
         return Ok(number);
     }

@@ -186,7 +186,8 @@ impl Interval {
     }
 
     fn parse_terms(text: &str) -> Option<Interval> {
-        let (mut rest, mut sum) = (text.trim_start(), Interval::default());
+        let mut rest = text.trim_start();
+        let mut sum = Interval::default();
         loop {
             let (amount, after) = split_while(rest, |character| {
                 character.is_ascii_digit() || "+-.:".contains(character)
@@ -213,10 +214,8 @@ impl Interval {
     /// Reads `-04:05` or `04:05:06.789`.
     fn parse_clock_time(text: &str) -> Option<Interval> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-        let (mut units, mut sum) = (
-            [HOUR_US, MINUTE_US, SECOND_US].into_iter(),
-            Interval::default(),
-        );
+        let mut units = [HOUR_US, MINUTE_US, SECOND_US].into_iter();
+        let mut sum = Interval::default();
         for amount in unsigned.split(':') {
             let unit = units.next().filter(|unit| {
                 !amount.contains(['+', '-']) && (*unit == SECOND_US || !amount.contains('.'))
@@ -251,23 +250,23 @@ impl From<Interval> for Value {
 /// Prints as PostgreSQL does: `1 year 2 mons 3 days 04:05:06.7`.
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut separator, mut follows_negative) = ("", false);
+        let mut separator = "";
+        let mut follows_negative = false;
         for (amount, unit) in [
             (self.months / 12, "year"),
             (self.months % 12, "mon"),
             (self.micros / DAY_US, "day"),
         ] {
             if amount != 0 {
-                let (sign, plural) = (
-                    if follows_negative && amount > 0 {
-                        "+"
-                    } else {
-                        ""
-                    },
-                    if amount == 1 { "" } else { "s" },
-                );
+                let sign = if follows_negative && amount > 0 {
+                    "+"
+                } else {
+                    ""
+                };
+                let plural = if amount == 1 { "" } else { "s" };
                 write!(f, "{separator}{sign}{amount} {unit}{plural}")?;
-                (separator, follows_negative) = (" ", amount < 0);
+                separator = " ";
+                follows_negative = amount < 0;
             }
         }
         let clock = self.micros % DAY_US;

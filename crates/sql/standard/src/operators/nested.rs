@@ -31,7 +31,8 @@ pub(crate) fn array(elements: Vec<Expr>) -> SqlResult<Expr> {
 /// For duplicate keys, the last entry wins.
 pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
     let (keys, values) = entries.into_iter().unzip();
-    let ((key, mut parts), (value, values)) = (unify_elements(keys)?, unify_elements(values)?);
+    let (key, mut parts) = unify_elements(keys)?;
+    let (value, values) = unify_elements(values)?;
     parts.extend(values);
     let places = if let Type::Decimal { scale, .. } = key {
         i64::from(scale)
@@ -214,7 +215,8 @@ pub(crate) fn subscript(base: Expr, index: Expr) -> SqlResult<Expr> {
                 Type::clone(&item),
                 vec![base, index],
                 |values| {
-                    let (elements, position) = (items(&values[0]), integer(&values[1]));
+                    let elements = items(&values[0]);
+                    let position = integer(&values[1]);
                     let index = if position < 0 {
                         elements.len() as i64 + position
                     } else {
@@ -251,7 +253,8 @@ fn map_lookup(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> S
     };
     // Hashing would distinguish 1.5 from 1.50, and 0.0 from -0.0.
     let has_one_form = !common.contains(&|ty| matches!(ty, Type::Decimal { .. } | Type::Double));
-    let (key, ty) = (coerce(key, &common)?, Type::clone(&value_type));
+    let key = coerce(key, &common)?;
+    let ty = Type::clone(&value_type);
     let map = coerce(map, &Type::Map(Arc::new(common), value_type))?;
     Ok(Expr::strict_call(
         "ENTRY",

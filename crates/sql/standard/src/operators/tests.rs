@@ -82,10 +82,8 @@ impl Binder {
         };
         match (name, syntax.first().map(|first| &first.kind)) {
             ("COL" | "ISO", _) => {
-                let (id, value) = (
-                    ColumnId(self.columns),
-                    self.frame.evaluate(&arguments[0]).unwrap(),
-                );
+                let id = ColumnId(self.columns);
+                let value = self.frame.evaluate(&arguments[0]).unwrap();
                 self.columns += 1;
                 self.frame.set(id, value);
                 Ok(Expr::column(
@@ -140,7 +138,8 @@ pub(crate) fn check(lines: &str) {
     let mut wrong = Vec::new();
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (text, expected) = line.split_once(" ==>").unwrap();
-        let ((shown, ty), expected) = (outcome(text), expected.trim());
+        let (shown, ty) = outcome(text);
+        let expected = expected.trim();
         let is_right = match (expected.split_once(' '), expected.split_once(" :: ")) {
             (Some((kind @ ("FATAL" | "REFUSED"), part)), _) => {
                 shown.starts_with(kind) && shown.contains(part) && !shown.contains('\n')
@@ -204,10 +203,8 @@ fn a_quotient_has_twenty_digits_whatever_the_scales_of_its_operands() {
     };
     let run =
         TestRunner::deterministic().run(&operands, |(left, left_scale, right, right_scale)| {
-            let (left, right) = (
-                BigDecimal::new(left.into(), left_scale),
-                BigDecimal::new(right.into(), right_scale),
-            );
+            let left = BigDecimal::new(left.into(), left_scale);
+            let right = BigDecimal::new(right.into(), right_scale);
             if !right.is_zero() {
                 let quotient = divide(&left, &right);
                 assert!(

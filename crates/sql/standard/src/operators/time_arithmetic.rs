@@ -18,7 +18,8 @@ use crate::types::{TimeForm, Type};
 
 /// Binds arithmetic in which at least one operand is a time or an interval.
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
-    let (left, right) = (typed_time_of_day(left)?, typed_time_of_day(right)?);
+    let left = typed_time_of_day(left)?;
+    let right = typed_time_of_day(right)?;
     let left = coerce_literal(left, operator, &right.ty)?;
     let right = coerce_literal(right, operator, &left.ty)?;
     let is_moment = |ty: &Type| {
@@ -242,7 +243,8 @@ fn shifted_timestamp(operator: ArithmeticOperator, timestamp: &Value, interval: 
 }
 
 fn shifted_date(operator: ArithmeticOperator, date: &Value, days: &Value) -> Outcome {
-    let (date, days) = (integer(date), integer(days));
+    let date = integer(date);
+    let days = integer(days);
     let shifted = if operator == Subtract {
         date.checked_sub(days)
     } else {

@@ -174,7 +174,8 @@ pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> 
 
 /// Collects an array, failing on the first error or when the size limit is exceeded.
 pub(crate) fn collect_array(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome {
-    let (mut all, mut size) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut size = 0;
     for element in elements {
         let element = element?;
         add_element_size(&element, &mut size)?;

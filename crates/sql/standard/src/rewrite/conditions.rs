@@ -73,7 +73,8 @@ pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
                 .into_iter()
                 .flat_map(conjuncts)
                 .collect();
-            let (of_left, of_right) = (left.output_columns(), right.output_columns());
+            let of_left = left.output_columns();
+            let of_right = right.output_columns();
             let (to_left, to_right) = match kind {
                 JoinKind::Inner => {
                     own.extend(take_evaluable(&mut conditions, &(&of_left | &of_right)));

@@ -179,13 +179,11 @@ impl Database {
         } else {
             vec!["?"; width].join(", ")
         };
-        let (mut statement, mut count) = (
-            self.checked(
-                self.connection
-                    .prepare(&format!("INSERT INTO {table} VALUES ({places})")),
-            )?,
-            0,
-        );
+        let mut statement = self.checked(
+            self.connection
+                .prepare(&format!("INSERT INTO {table} VALUES ({places})")),
+        )?;
+        let mut count = 0;
         let filled = fill(&mut |values| {
             for (value, place) in values.zip(1_usize..) {
                 self.checked(statement.raw_bind_parameter(place, to_sqlite(value)))?;
@@ -203,7 +201,8 @@ impl Database {
         host: &mut dyn Host,
     ) -> anyhow::Result<()> {
         let mut statement = self.checked(self.connection.prepare(statement))?;
-        let (mut rows, mut frame) = (statement.raw_query(), Frame::default());
+        let mut rows = statement.raw_query();
+        let mut frame = Frame::default();
         while let Some(row) = self.checked(rows.next())? {
             frame.row_bytes = 0;
             for (index, id) in program.outputs.iter().enumerate() {
@@ -251,7 +250,8 @@ impl Database {
             } else {
                 FunctionFlags::empty()
             };
-        let (calling, last_bytes) = (self.calling.clone(), Cell::new(0));
+        let calling = self.calling.clone();
+        let last_bytes = Cell::new(0);
         // SQLite retains each function's last result, so their sum is the row's size.
         let counted = move |context: &Context<'_>, frame: &mut Frame| {
             frame.row_bytes -= last_bytes.take();
@@ -377,7 +377,8 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
         {
             return Ok(());
         }
-        let (name, megabytes) = (&self.aggregate.name, self.max_bytes >> 20);
+        let name = &self.aggregate.name;
+        let megabytes = self.max_bytes >> 20;
         self.after(Err(Failure::Fatal(format!(
             "{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose \
              fewer rows."

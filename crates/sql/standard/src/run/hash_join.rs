@@ -80,21 +80,18 @@ impl<'a> HashJoin<'a> {
         else {
             return Ok(None);
         };
-        let (share, min_row_bytes) = (
-            reader.share(),
-            ENTRY_BYTES + build.outputs.len() * size_of::<Value>(),
-        );
+        let share = reader.share();
+        let min_row_bytes = ENTRY_BYTES + build.outputs.len() * size_of::<Value>();
         if probe_keys.is_empty()
             || reader.host.max_records(&build.scan) > (share / min_row_bytes) as u64
         {
             return Ok(None);
         }
-        let (mut ends, mut next, mut values) = (
-            HashMap::<Key, (usize, usize)>::new(),
-            Vec::new(),
-            Vec::new(),
-        );
-        let (mut key, mut bytes) = (Vec::new(), 0);
+        let mut ends = HashMap::<Key, (usize, usize)>::new();
+        let mut next = Vec::new();
+        let mut values = Vec::new();
+        let mut key = Vec::new();
+        let mut bytes = 0;
         reader.each(build, &mut |frame, _| {
             if build_keys.iter().any(|id| frame.get(*id).is_null()) {
                 return Ok(true);
@@ -137,7 +134,8 @@ impl<'a> HashJoin<'a> {
         mut take: impl FnMut(&mut Frame) -> anyhow::Result<bool>,
     ) -> anyhow::Result<bool> {
         encode_columns(frame, &self.probe_keys, key);
-        let (outputs, row_bytes) = (&self.build.outputs, frame.row_bytes);
+        let outputs = &self.build.outputs;
+        let row_bytes = frame.row_bytes;
         let Some(&(first, last)) = self.ends.get(&key[..]) else {
             outputs.iter().for_each(|id| frame.set(*id, Value::Null));
             return if self.keeps_unmatched {

@@ -225,7 +225,8 @@ impl SqliteGenerator<'_> {
         is_looked_up: bool,
     ) -> anyhow::Result<()> {
         for table in &block.tables {
-            let (mut keys, mut ranges) = (Vec::new(), Vec::new());
+            let mut keys = Vec::new();
+            let mut ranges = Vec::new();
             for (operator, column) in conditions
                 .iter()
                 .filter_map(|condition| key_of(condition, table))

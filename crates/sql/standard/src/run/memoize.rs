@@ -44,7 +44,8 @@ impl SqliteGenerator<'_> {
         {
             return Ok(subquery);
         }
-        let (count, max_bytes) = (keys.len(), self.database.max_bytes / 16 / all.len());
+        let count = keys.len();
+        let max_bytes = self.database.max_bytes / 16 / all.len();
         let [knows, recall, keep] = [(); 3].map(|()| self.new_name());
         let values = Arc::new(Mutex::new(MemoTable::default()));
         let define = |name: &str, body: Body| {

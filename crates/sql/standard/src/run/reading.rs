@@ -43,9 +43,11 @@ impl<'a> Reader<'a> {
 
     /// Calls `take` for each matching record until it returns false. Returns the count read.
     pub(super) fn each(&mut self, read: &Read, take: Take<'_>) -> anyhow::Result<i64> {
-        let (mut frame, mut row, mut counts) =
-            (Frame::default(), Row::new(), vec![0_u64; read.steps.len()]);
-        let (reported, mut sequence) = (std::mem::take(&mut self.reported), 0);
+        let mut frame = Frame::default();
+        let mut row = Row::new();
+        let mut counts = vec![0_u64; read.steps.len()];
+        let reported = std::mem::take(&mut self.reported);
+        let mut sequence = 0;
         let mut wants_more = !read
             .steps
             .iter()

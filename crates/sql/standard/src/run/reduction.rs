@@ -37,9 +37,12 @@ impl Reader<'_> {
         (order, count): (&[SortKey], usize),
         store: Store<'_>,
     ) -> anyhow::Result<()> {
-        let (keys, mut is_full) = (positions_of(order, input), false);
+        let keys = positions_of(order, input);
+        let mut is_full = false;
         let by_keys = |left: &Row, right: &Row| compare_rows(&keys, |index, _| &left[index], right);
-        let (mut kept, mut bytes, share) = (Vec::<Row>::new(), 0, self.share());
+        let mut kept = Vec::<Row>::new();
+        let mut bytes = 0;
+        let share = self.share();
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();
         input.each(self, &mut |frame, _| {
             // After a selection, the row at `count` is the best of those that are not needed.
@@ -61,7 +64,8 @@ impl Reader<'_> {
                 bytes = kept.iter().map(size).sum();
             }
             if bytes > share {
-                (bytes, is_full) = (0, false);
+                bytes = 0;
+                is_full = false;
                 kept.drain(..).try_for_each(|row| store(&mut row.iter()))?;
             }
             Ok(true)
@@ -77,13 +81,14 @@ impl Reader<'_> {
         window: &WindowCall,
         store: Store<'_>,
     ) -> anyhow::Result<bool> {
-        let (keys, width, share) = (
-            positions_of(&window.order, input),
-            input.outputs.len(),
-            self.share(),
-        );
-        let (mut starts, mut values) = (HashMap::<Key, usize>::new(), Vec::<Value>::new());
-        let (mut key, mut bytes, mut is_exact) = (Vec::new(), 0, true);
+        let keys = positions_of(&window.order, input);
+        let width = input.outputs.len();
+        let share = self.share();
+        let mut starts = HashMap::<Key, usize>::new();
+        let mut values = Vec::<Value>::new();
+        let mut key = Vec::new();
+        let mut bytes = 0;
+        let mut is_exact = true;
         input.each(self, &mut |frame, _| {
             encode_columns(frame, &window.partition, &mut key);
             match starts
@@ -118,7 +123,9 @@ impl Reader<'_> {
                 std::mem::take(&mut values)
                     .chunks(width)
                     .try_for_each(|row| store(&mut row.iter()))?;
-                (starts, bytes, is_exact) = (HashMap::new(), 0, false);
+                starts = HashMap::new();
+                bytes = 0;
+                is_exact = false;
             }
             Ok(true)
         })?;
@@ -135,7 +142,8 @@ impl Reader<'_> {
         grouping: &Grouping,
         store: Store<'_>,
     ) -> anyhow::Result<bool> {
-        let (mut groups, share) = (Groups::new(grouping), self.share());
+        let mut groups = Groups::new(grouping);
+        let share = self.share();
         let count = input.each(self, &mut |frame, _| {
             groups.add(frame).map(|()| groups.bytes <= share)
         })?;

@@ -64,8 +64,9 @@ impl SqliteGenerator<'_> {
 
     /// Registers a callback that evaluates the expression, and returns the SQL that calls it.
     fn callback(&mut self, value: &Expr, encode: fn(Value) -> Stored) -> anyhow::Result<String> {
-        let (mut value, mut inputs, mut texts) =
-            (value.clone(), Vec::<(ColumnId, Type)>::new(), Vec::new());
+        let mut value = value.clone();
+        let mut inputs = Vec::<(ColumnId, Type)>::new();
+        let mut texts = Vec::new();
         if matches!(value.kind, Kind::Call(_) | Kind::Lambda(_)) {
             for argument in value
                 .arguments
@@ -162,10 +163,8 @@ impl SqliteGenerator<'_> {
             )),
             _ => Stored::Null,
         })?;
-        let (decode, holder) = (
-            self.new_name(),
-            Type::array(self.program.types[item.0].clone()),
-        );
+        let decode = self.new_name();
+        let holder = Type::array(self.program.types[item.0].clone());
         self.database
             .define_scalar(&decode, true, move |context, _| {
                 let ValueRef::Text(digits) = context.get_raw(0) else {

@@ -123,7 +123,8 @@ impl SqliteGenerator<'_> {
                 keeps_empty,
             } => {
                 block = block.plain(needed);
-                let (alias, (list, decode)) = (self.new_name(), self.unnest_sql(array, *item)?);
+                let alias = self.new_name();
+                let (list, decode) = self.unnest_sql(array, *item)?;
                 block.from += &format!(
                     " {} JOIN json_each({list}) AS {alias}",
                     if *keeps_empty { "LEFT" } else { "CROSS" }
@@ -139,8 +140,9 @@ impl SqliteGenerator<'_> {
                     .iter()
                     .map(|(id, call)| Ok((*id, self.aggregate_call(call)?)))
                     .collect::<anyhow::Result<_>>()?;
-                (block.columns, block.ending, block.is_closed) =
-                    (keys.clone(), clause("GROUP BY", &names(keys)), true);
+                block.columns = keys.clone();
+                block.ending = clause("GROUP BY", &names(keys));
+                block.is_closed = true;
             }
             Op::Window(calls) => {
                 block = block.plain(needed);
@@ -154,7 +156,8 @@ impl SqliteGenerator<'_> {
                 let [skip, take] = [*skip, take.unwrap_or(u64::MAX)]
                     .map(|count| i64::try_from(count).unwrap_or(i64::MAX));
                 block.ending = format!("{} LIMIT {take} OFFSET {skip}", order_by(order));
-                (block.is_closed, block.has_limit) = (true, true);
+                block.is_closed = true;
+                block.has_limit = true;
             }
             _ => {}
         }
@@ -278,13 +281,11 @@ impl SqliteGenerator<'_> {
         if SQLITES_AGGREGATES.contains(&&*aggregate.name) {
             return Ok(aggregate.name.to_string());
         }
-        let (own, types) = (
-            self.new_name(),
-            arguments
-                .iter()
-                .map(|id| self.program.types[id.0].clone())
-                .collect(),
-        );
+        let own = self.new_name();
+        let types = arguments
+            .iter()
+            .map(|id| self.program.types[id.0].clone())
+            .collect();
         self.database
             .define_aggregate(&own, aggregate, types, is_sliding)
             .map(|()| own)
@@ -312,10 +313,8 @@ impl SqliteGenerator<'_> {
                 self.aggregate_name(aggregate, &call.arguments, is_sliding)?
             }
         };
-        let (partition, frame) = (
-            clause("PARTITION BY", &names(&call.partition)),
-            call.frame.as_ref().map(frame).unwrap_or_default(),
-        );
+        let partition = clause("PARTITION BY", &names(&call.partition));
+        let frame = call.frame.as_ref().map(frame).unwrap_or_default();
         let arguments = window_arguments(call, SQLITES_AGGREGATES.contains(&function.as_str()));
         Ok(format!(
             "{function}({arguments}) OVER ({partition}{}{frame})",

@@ -127,7 +127,8 @@ impl<'a> Pipeline<'a> {
 
     /// Calls `take` for each row until it returns false. Returns the number of records read.
     pub(super) fn each(&self, reader: &mut Reader<'_>, take: Take<'_>) -> anyhow::Result<i64> {
-        let (limits, mut key) = (reader.limits, Vec::new());
+        let limits = reader.limits;
+        let mut key = Vec::new();
         match &self.join {
             None if self.operators.is_empty() => reader.each(self.read, take),
             None => reader.each(self.read, &mut |frame, host| {
@@ -173,10 +174,8 @@ impl<'a> Pipeline<'a> {
                 ordinal,
                 keeps_empty,
             } => {
-                let (array, row_bytes) = (
-                    frame.evaluate(array).map_err(|fatal| anyhow!(fatal))?,
-                    frame.row_bytes,
-                );
+                let array = frame.evaluate(array).map_err(|fatal| anyhow!(fatal))?;
+                let row_bytes = frame.row_bytes;
                 let items: &[Value] = if let Value::Array(items) = &array {
                     items
                 } else {

@@ -167,13 +167,11 @@ fn the_aggregates_of_a_group_share_their_memory() {
 
 #[test]
 fn a_cancelled_query_calls_no_further_function() {
-    let (mut memory, limits) = (
-        sample(),
-        Limits {
-            max_bytes: 1 << 30,
-            is_cancelled: Arc::new(true.into()),
-        },
-    );
+    let mut memory = sample();
+    let limits = Limits {
+        max_bytes: 1 << 30,
+        is_cancelled: Arc::new(true.into()),
+    };
     let outcome = memory
         .plan("SELECT REPEAT('x', n) FROM (VALUES (1), (2)) v(n)")
         .unwrap()

@@ -119,7 +119,8 @@ impl Journal {
         let mut unsent = (from..self.entries.len())
             .filter(|at| self.entries[*at].state == SendState::Unsent)
             .peekable();
-        let (start, mut taken_bytes) = (*unsent.peek()?, 0);
+        let start = *unsent.peek()?;
+        let mut taken_bytes = 0;
         let end = unsent.find(|at| {
             let is_full = taken_bytes >= size_bytes;
             let Output { key, value, .. } = self.output(&self.entries[*at]).1;
@@ -145,7 +146,8 @@ mod tests {
             ("b", SendState::Sent),
             ("a", SendState::Sent),
         ];
-        let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
+        let mut journal = Journal::default();
+        let mut outputs = Outputs::default();
         for (at, (key, state)) in records.into_iter().enumerate() {
             let record = RecordContext::for_timer(0, 0);
             outputs.push(

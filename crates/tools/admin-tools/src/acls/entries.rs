@@ -76,7 +76,8 @@ fn cluster_resource() -> ResourcePattern {
 
 /// Builds each resource's ACL entries from the arguments. An empty set selects all entries.
 pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
-    let (producer, consumer) = (options.has("producer"), options.has("consumer"));
+    let producer = options.has("producer");
+    let consumer = options.has("consumer");
     if !producer && !consumer {
         let of_each = build_entries(options, &parse_operations(options)?)?;
         let entries = required_resources(options)?
@@ -179,7 +180,8 @@ fn build_entries(
                 .iter()
                 .flat_map(|operation| hosts.iter().map(move |host| (*operation, host.trim())))
             {
-                let (principal, host) = (principal.clone(), host.to_owned());
+                let principal = principal.clone();
+                let host = host.to_owned();
                 entries.insert(AccessControlEntry {
                     principal,
                     host,

@@ -93,7 +93,8 @@ impl AccessQuery {
 
     /// Returns the narrowest ACL that allows this access.
     fn acl(&self) -> Acl {
-        let (principal, host) = (self.principal.to_string(), self.host.clone());
+        let principal = self.principal.to_string();
+        let host = self.host.clone();
         let entry = AccessControlEntry {
             principal,
             host,

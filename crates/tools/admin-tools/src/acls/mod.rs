@@ -414,7 +414,8 @@ async fn add(
             if !existing.contains(&binding) {
                 missing.insert(entry.clone());
             } else if is_text {
-                let (pattern, entry) = (resource_text(resource), entry_text(entry));
+                let pattern = resource_text(resource);
+                let entry = entry_text(entry);
                 writeln!(
                     session.out,
                     "Acl (pattern={pattern}, entry={entry}) already exists."

@@ -131,7 +131,8 @@ fn format_with_advice(it: &Value) -> String {
 }
 
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
-    let (ended, planned) = (json_array(status, "ended"), json_array(status, "planned"));
+    let ended = json_array(status, "ended");
+    let planned = json_array(status, "planned");
     let moves = [
         &ended[ended.len().saturating_sub(MAX_MOVES_SHOWN)..],
         json_array(status, "moving"),

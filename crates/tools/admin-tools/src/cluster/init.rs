@@ -349,7 +349,8 @@ fn write_all(
     for (folder, files) in all {
         let mut contents = Vec::new();
         for (name, text) in files {
-            let (path, beside) = (folder.join(name), format!("{name}.new"));
+            let path = folder.join(name);
+            let beside = format!("{name}.new");
             if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
                 let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
                 let own = fs::read_to_string(&path).ok().map(|it| renamed(&it));
@@ -396,7 +397,8 @@ fn warn_of_conflicts(session: &mut Session, file: &Path, edited: &str, before: &
     };
 
     for (key, own) in &edits {
-        let (old, new) = (before.get(key), after.get(key));
+        let old = before.get(key);
+        let new = after.get(key);
         if old == new || new == Some(own) {
             continue;
         }

@@ -196,7 +196,8 @@ async fn plan_cordons(
         else {
             continue;
         };
-        let (resources, names) = ([throttles::broker_resource(id)], [CORDON_CONFIG.to_owned()]);
+        let resources = [throttles::broker_resource(id)];
+        let names = [CORDON_CONFIG.to_owned()];
         let configs = admin
             .describe_configs(&resources, Some(names.as_slice()), false, false)
             .await
@@ -264,8 +265,9 @@ fn plan_moves(
     let must_leave =
         |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
     // For an ongoing reassignment, plan from its target replicas but copy from its original ones.
-    let (mut current, mut chosen, mut others) =
-        (Assignment::new(), Assignment::new(), Assignment::new());
+    let mut current = Assignment::new();
+    let mut chosen = Assignment::new();
+    let mut others = Assignment::new();
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
             Some(it) => (

@@ -42,11 +42,9 @@ pub(super) async fn run(
     ids: &[i32],
     is_purge: bool,
 ) -> anyhow::Result<Exit> {
-    let (mut entries, topics, names) = (
-        list(session, admin, ids).await?,
-        options.values("topic"),
-        options.values("name"),
-    );
+    let mut entries = list(session, admin, ids).await?;
+    let topics = options.values("topic");
+    let names = options.values("name");
     let has_name = |entry: &ReportedEntry, name: &str| {
         !name.is_empty() && Path::new(&entry.path).ends_with(name)
     };
@@ -61,10 +59,8 @@ pub(super) async fn run(
             .advise("run 'ottla cluster quarantine list' to see the paths")
             .into());
     }
-    let (is_json, deletes) = (
-        session.format() == Format::Json,
-        is_purge && !options.has("dry-run") && !entries.is_empty(),
-    );
+    let is_json = session.format() == Format::Json;
+    let deletes = is_purge && !options.has("dry-run") && !entries.is_empty();
     let bytes = entries
         .iter()
         .fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
@@ -157,7 +153,8 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
         .chunk_by(|a, b| a.0 == b.0)
         .flat_map(|of_broker| of_broker.chunks(ENTRIES_PER_REQUEST))
     {
-        let (id, mut request) = (chunk[0].0, AlterReplicaLogDirsRequest::default());
+        let id = chunk[0].0;
+        let mut request = AlterReplicaLogDirsRequest::default();
         report::add_field(
             &mut request.unknown_tagged_fields,
             &chunk.iter().map(|(_, it)| it.path.as_str()).collect(),

@@ -199,10 +199,8 @@ async fn run_once(
         .count();
     if session.format() == Format::Json {
         let mut result = show::json(&plan, &cost, false);
-        (result["done"], result["givenUp"]) = (
-            rounds.done.into(),
-            std::mem::take(&mut rounds.given_up).into(),
-        );
+        result["done"] = rounds.done.into();
+        result["givenUp"] = std::mem::take(&mut rounds.given_up).into();
         print_json(session, &result)?;
     } else if plan.moves.is_empty() {
         writeln!(

@@ -136,10 +136,8 @@ async fn wait_for_scrub(
             && now.damaged.iter().all(|damaged| damaged.advice.is_some())
         {
             if now.damaged.is_empty() || pauses_left == 0 {
-                let (found, repaired) = (
-                    now.found.saturating_sub(before.found),
-                    now.repaired.saturating_sub(before.repaired),
-                );
+                let found = now.found.saturating_sub(before.found);
+                let repaired = now.repaired.saturating_sub(before.repaired);
                 return Ok(DamageReport {
                     found,
                     repaired,

@@ -214,7 +214,8 @@ impl Throttles {
         {
             self.own_values.remove(&key);
         }
-        let (marked, names) = (self.own_rates(), SIDES.map(|side| side.rate.to_owned()));
+        let marked = self.own_rates();
+        let names = SIDES.map(|side| side.rate.to_owned());
         let brokers: Vec<ConfigResource> = rates
             .iter()
             .map(|(id, _)| *id)
@@ -313,10 +314,8 @@ impl Throttles {
         moves: &[Move],
         shifts: &[TopicPartitionReplica],
     ) -> Result<TopicErrors, ClientError> {
-        let (running, mut rates) = (
-            RegisteredBrokers::fetch(admin).await?.running(),
-            self.own_rates(),
-        );
+        let running = RegisteredBrokers::fetch(admin).await?.running();
+        let mut rates = self.own_rates();
         rates.extend(
             replicas_to_throttle(moves, shifts)
                 .into_iter()
@@ -387,7 +386,8 @@ impl Throttles {
             self.own.retain(|(name, _), _| *name != topic.name);
             refusals.insert(topic.name, error);
         }
-        let (mut brokers, mut rates) = (Changes::new(), self.own_rates());
+        let mut brokers = Changes::new();
+        let mut rates = self.own_rates();
         rates.retain(|key| {
             running.contains(&key.0)
                 && !self.foreign_rates.contains(key)
@@ -433,7 +433,8 @@ impl Throttles {
         moving: &BTreeSet<TopicPartition>,
         keeps_rates: bool,
     ) -> Result<(), ClientError> {
-        let (mut kept, mut rates) = (self.own.clone(), BTreeSet::new());
+        let mut kept = self.own.clone();
+        let mut rates = BTreeSet::new();
         for ((topic, list), entries) in &mut kept {
             let moves = |entry: &str| {
                 parse_entry(entry).is_some_and(|(number, _)| {
@@ -461,7 +462,8 @@ impl Throttles {
             return Ok(());
         }
         let registered = RegisteredBrokers::fetch(admin).await?;
-        let (running, mut rates) = (registered.running(), self.own_rates());
+        let running = registered.running();
+        let mut rates = self.own_rates();
         for ((_, list), entries) in &kept {
             entries
                 .iter()
@@ -526,7 +528,8 @@ impl Throttles {
         .await?;
         let mut topics = Changes::new();
         for (key, entries) in changed {
-            let (topic, stay) = (ConfigResource::topic(&key.0), kept.get(key));
+            let topic = ConfigResource::topic(&key.0);
+            let stay = kept.get(key);
             if stay.is_none()
                 && now
                     .get(key)

@@ -187,7 +187,8 @@ async fn selected_entities(
     let Some(known) = known else {
         return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS));
     };
-    let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
+    let mut chosen = Vec::new();
+    let mut exit = Exit::SUCCESS;
     for name in &wanted {
         // An unlisted topic may just be unauthorized, so let DescribeConfigs report the error.
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();

@@ -82,7 +82,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Failure> {
 
 fn split_at_depth_zero(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
-    let (mut start, mut depth) = (0, 0usize);
+    let mut start = 0;
+    let mut depth = 0usize;
     for (at, character) in text.char_indices() {
         match character {
             '[' => depth += 1,

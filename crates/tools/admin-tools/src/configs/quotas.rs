@@ -370,7 +370,8 @@ pub(super) async fn alter(
         } else {
             alter_quotas(session, request, names, changes, admin).await
         };
-        let (type_, name) = (request.types[0], &names[0]);
+        let type_ = request.types[0];
+        let name = &names[0];
         match result {
             Ok(None) => return Ok(Exit::INTERRUPTED),
             Ok(Some((details, configs))) => {

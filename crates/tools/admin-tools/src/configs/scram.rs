@@ -133,7 +133,8 @@ pub(super) fn build_alterations(
         } else {
             parse(mechanism, value)?
         };
-        let (iterations, fewest) = (credential.iterations, mechanism.min_iterations());
+        let iterations = credential.iterations;
+        let fewest = mechanism.min_iterations();
         if iterations < fewest {
             return Err(Failure::new(format!(
                 "Iterations {iterations} is less than the minimum {fewest} required for {name}"

@@ -104,7 +104,8 @@ impl<'a> GroupSelection<'a> {
 
     /// Samples the selected groups, including share and streams groups.
     async fn sample_all_types(&mut self) -> anyhow::Result<Vec<GroupStatus>> {
-        let (options, admin) = (self.options, self.admin);
+        let options = self.options;
+        let admin = self.admin;
         let are_named = options.has("group");
 
         let mut groups = Vec::new();

@@ -75,8 +75,8 @@ fn sample_every_second(
         };
         group.partitions[0].1.position.next = next;
         if has_member {
-            (group.members, group.partitions[0].1.member) =
-                (Some(vec![Member::default()]), Some(0));
+            group.members = Some(vec![Member::default()]);
+            group.partitions[0].1.member = Some(0);
         } else {
             group.protocol.clear();
         }
@@ -236,7 +236,8 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
         ]
     );
     // A job that commits on a timer does so even while blocked, so no commits means it died.
-    (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
+    blocked.members = Some(Vec::new());
+    first.commits.repeat_offsets = true;
     [1000, 2000, 3000, 4000]
         .into_iter()
         .for_each(|at_ms| first.commits.add(at_ms));
@@ -342,7 +343,8 @@ fn a_missing_first_commit_counts_from_the_arrival_of_a_record() {
     let mut observe = |second, committed, end| {
         let mut group = group("g", &[(committed, end)]);
         group.is_inspected = true;
-        (group.members, group.partitions[0].1.member) = (Some(vec![Member::default()]), Some(0));
+        group.members = Some(vec![Member::default()]);
+        group.partitions[0].1.member = Some(0);
 
         let group = finish_sample(group, previous.as_ref(), second);
         let group = previous.insert(group);

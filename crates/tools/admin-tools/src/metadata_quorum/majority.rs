@@ -57,7 +57,8 @@ pub(super) async fn require(
     } else {
         ("controllers", "do")
     };
-    let (count, needed) = (voters.len(), voters.len() / 2 + 1);
+    let count = voters.len();
+    let needed = voters.len() / 2 + 1;
     let text = format!(
         "{change} would stop the quorum: it would need {needed} of {count} voters, and {noun} \
          {ids} {verb} not follow the leader"

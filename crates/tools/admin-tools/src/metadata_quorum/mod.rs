@@ -95,7 +95,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
     match command {
         "describe" => {
-            let (status, replication) = (options.has("status"), options.has("replication"));
+            let status = options.has("status");
+            let replication = options.has("replication");
             if status && replication {
                 let text = "Only one of --status or --replication should be specified with \
                             describe sub-command";

@@ -256,7 +256,8 @@ async fn check_addition(
     controller: &Controller,
     options: &Options,
 ) -> anyhow::Result<()> {
-    let (id, quorum) = (controller.id, require_dynamic_quorum(admin).await?);
+    let id = controller.id;
+    let quorum = require_dynamic_quorum(admin).await?;
     let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
     let observer = quorum
         .observers

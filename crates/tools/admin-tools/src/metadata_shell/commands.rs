@@ -298,7 +298,8 @@ impl Shell {
     }
 
     fn ls(&self, targets: &[String], width: Option<usize>, out: &mut dyn Write) -> io::Result<()> {
-        let (mut files, mut directories) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut directories = Vec::new();
         for target in paths_or_cwd(targets) {
             let found = glob::find(&self.tree, &self.directory, target);
             if found.is_empty() {
@@ -394,7 +395,8 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
         widths.len() == *columns && widths.iter().sum::<usize>() <= width.unwrap_or(0)
     };
     let columns = (2..=most.min(names.len())).rev().find(fits).unwrap_or(1);
-    let (widths, lines) = (widths(columns), names.len().div_ceil(columns));
+    let widths = widths(columns);
+    let lines = names.len().div_ceil(columns);
     for line in 0..lines {
         let cells =
             (0..columns).filter_map(|column| Some((column, names.get(line + column * lines)?)));

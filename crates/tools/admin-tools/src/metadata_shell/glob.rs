@@ -67,7 +67,8 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
 /// Converts a glob component to a regex. Returns `None` for a literal or a malformed glob.
 fn glob_to_regex(glob: &str) -> Option<String> {
     let mut expression = String::new();
-    let (mut is_literal, mut in_group) = (true, false);
+    let mut is_literal = true;
+    let mut in_group = false;
     let mut letters = glob.chars();
     while let Some(letter) = letters.next() {
         match letter {

@@ -109,11 +109,9 @@ fn load_file(
                 )),
             }
         }
-        let (base_offset, epoch, timestamp_ms) = (
-            batch.header.base_offset,
-            batch.header.partition_leader_epoch,
-            batch.header.max_timestamp,
-        );
+        let base_offset = batch.header.base_offset;
+        let epoch = batch.header.partition_leader_epoch;
+        let timestamp_ms = batch.header.max_timestamp;
         loader.load(&CommittedBatch {
             base_offset,
             epoch,

@@ -82,7 +82,8 @@ fn run_line(
 /// Splits a line into words, with shell-style quoting and backslash escapes.
 fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let (mut word, mut quote) = (None::<String>, None);
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {

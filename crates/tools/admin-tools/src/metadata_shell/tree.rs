@@ -449,7 +449,9 @@ fn format_credential(it: &ScramCredential) -> String {
             .map(|byte| format!("{byte:02x}"))
             .collect::<String>()
     };
-    let (salt, stored, server) = (hex(&it.salt), hex(&it.stored_key), hex(&it.server_key));
+    let salt = hex(&it.salt);
+    let stored = hex(&it.stored_key);
+    let server = hex(&it.server_key);
     format!(
         "ScramCredentialData(salt={salt}, storedKey={stored}, serverKey={server}, iterations={})",
         it.iterations

@@ -201,7 +201,8 @@ mod tests {
                 },
             )]
             .into();
-            let (total_bytes, usable_bytes) = (Some(1000 * GIB), Some(usable));
+            let total_bytes = Some(1000 * GIB);
+            let usable_bytes = Some(usable);
             capacity(
                 &[(
                     "/data".to_owned(),

@@ -50,7 +50,8 @@ impl Progress {
             .filter(|_| !self.copies.is_empty())
             .map_or(Duration::ZERO, |at| at.elapsed());
         self.update(moving, copies, elapsed);
-        let (text, CopyProgress { done, total }) = (self.text(), self.sum());
+        let text = self.text();
+        let CopyProgress { done, total } = self.sum();
         if session.quiet() {
             return;
         }

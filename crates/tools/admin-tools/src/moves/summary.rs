@@ -204,7 +204,8 @@ impl Summary {
             number("TO-COPY"),
         ]);
         for it in &self.moves {
-            let (topic, bytes) = (TableCell::from(&it.partition.topic), HumanBytes(it.bytes()));
+            let topic = TableCell::from(&it.partition.topic);
+            let bytes = HumanBytes(it.bytes());
             table.row([
                 topic,
                 it.partition.partition.into(),

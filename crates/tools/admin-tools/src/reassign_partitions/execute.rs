@@ -377,7 +377,8 @@ async fn check(
                 .is_some_and(|it| it.len() != replicas.len())
         });
         if let Some((partition, replicas)) = changed {
-            let (old, new) = (current.get(partition).map_or(0, Vec::len), replicas.len());
+            let old = current.get(partition).map_or(0, Vec::len);
+            let new = replicas.len();
             let failure = Failure::new(format!(
                 "the plan changes the replication factor of {partition} from {old} to {new}"
             ));

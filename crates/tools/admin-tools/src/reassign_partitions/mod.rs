@@ -232,7 +232,8 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     match session.format() {
         Format::Json => {
             let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
-                let (topic, number) = (&partition.topic, partition.partition);
+                let topic = &partition.topic;
+                let number = partition.partition;
                 json!({"topic": topic, "partition": number, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
             };
             print_json(session, &moving.iter().map(row).collect::<Vec<Value>>())?;
@@ -276,10 +277,8 @@ fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>
         }
     };
     let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
-        let (adding, removing) = (
-            part("adding", &it.adding_replicas),
-            part("removing", &it.removing_replicas),
-        );
+        let adding = part("adding", &it.adding_replicas);
+        let removing = part("removing", &it.removing_replicas);
         format!(
             "{partition}: replicas: {}.{adding}{removing}",
             format_ids(&it.replicas)

@@ -82,8 +82,8 @@ impl Plan {
                     .map(Node::text)
                     .collect::<Result<_, _>>()?;
                 if log_dirs.len() != replicas.len() {
-                    let (brokers, dirs) =
-                        (join_items(&replicas, ", "), join_items(&log_dirs, ", "));
+                    let brokers = join_items(&replicas, ", ");
+                    let dirs = join_items(&log_dirs, ", ");
                     return Err(entry.refuse(
                         format!(
                             "Size of replicas list [{brokers}] is different from size of log dirs \

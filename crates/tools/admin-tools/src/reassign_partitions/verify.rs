@@ -38,7 +38,8 @@ impl PartitionMoveState {
         } else if self.current == self.target {
             format!("Reassignment of partition {partition} is completed.")
         } else {
-            let (current, target) = (format_ids(&self.current), format_ids(&self.target));
+            let current = format_ids(&self.current);
+            let target = format_ids(&self.target);
             format!(
                 "There is no active reassignment of partition {partition}, but replica set is \
                  {current} rather than {target}."
@@ -211,7 +212,8 @@ async fn live_broker_log_dirs(
     admin: &Admin,
     plan: &Plan,
 ) -> anyhow::Result<(LogDirs, Exit)> {
-    let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
+    let mut log_dirs = plan.log_dirs.clone();
+    let mut exit = Exit::SUCCESS;
     if !log_dirs.is_empty() && !session.compat() {
         for id in RegisteredBrokers::fetch(admin).await?.down() {
             if log_dirs.keys().any(|replica| replica.broker_id == id) {
@@ -291,7 +293,8 @@ pub(super) async fn run(
         }
         Format::Json => {
             let row = |(partition, state): (&TopicPartition, &PartitionMoveState)| {
-                let (topic, number) = (&partition.topic, partition.partition);
+                let topic = &partition.topic;
+                let number = partition.partition;
                 json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
             };
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {

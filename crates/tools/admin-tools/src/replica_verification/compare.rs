@@ -51,7 +51,8 @@ pub(super) fn compare(
                 first = Some((*broker, header));
                 continue;
             };
-            let (offset, checksum) = (header.last_offset(), header.crc);
+            let offset = header.last_offset();
+            let checksum = header.crc;
             if expected.last_offset() != offset {
                 findings.push(Mismatch::Offset(format!(
                     "partition {partition}: replica {other}'s offset {} doesn't match replica \

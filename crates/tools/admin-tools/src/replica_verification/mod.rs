@@ -435,7 +435,8 @@ async fn verify(
                 has_changes |= next.is_some_and(|next| next > *position);
                 *position = next.unwrap_or(*position);
                 for finding in findings {
-                    let (text, topic) = (finding.to_string(), &partition.topic);
+                    let text = finding.to_string();
+                    let topic = &partition.topic;
                     print_event(
                         session,
                         &text,
@@ -461,10 +462,8 @@ async fn verify(
             let (behind, partition, offset) = lag;
             let count = replicas.len();
             let name = partition.map(ToString::to_string).unwrap_or_default();
-            let (topic, number) = (
-                partition.map(|it| &it.topic),
-                partition.map(|it| it.partition),
-            );
+            let topic = partition.map(|it| &it.topic);
+            let number = partition.map(|it| it.partition);
             let event = json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
             print_event(
                 session,

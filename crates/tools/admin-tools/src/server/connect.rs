@@ -74,10 +74,8 @@ fn command(name: &'static str, about: &'static str, files: &'static str, example
 }
 
 fn standalone_command() -> Command {
-    let (about, files) = (
-        "Run a standalone Kafka Connect worker",
-        "Worker properties file, followed by one file per connector",
-    );
+    let about = "Run a standalone Kafka Connect worker";
+    let files = "Worker properties file, followed by one file per connector";
     let command = command(
         STANDALONE.name,
         about,

@@ -50,10 +50,8 @@ impl Daemon {
     ) -> anyhow::Result<Exit> {
         let program = ottla_wire::internal::process::executable_path()
             .context("cannot find the current executable")?;
-        let (mut words, mark) = (
-            [vec![self.command], arguments].concat(),
-            ServerMarker::default(),
-        );
+        let mut words = [vec![self.command], arguments].concat();
+        let mark = ServerMarker::default();
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
         if options.has("daemon") {
             let Some(left) =
@@ -114,7 +112,8 @@ impl Daemon {
         words: &[&str],
         mark: &ServerMarker,
     ) -> anyhow::Result<Option<SpawnedServer>> {
-        let (noun, path) = (self.noun, self.output_file(session)?);
+        let noun = self.noun;
+        let path = self.output_file(session)?;
         let cannot_write = || format!("cannot write {}", path.display());
         let mut output = OpenOptions::new()
             .create(true)

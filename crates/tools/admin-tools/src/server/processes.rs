@@ -82,7 +82,8 @@ fn ps(arguments: &[&str]) -> Option<String> {
 /// Returns whether `command` is the first argument in a `ps` line. Paths may have spaces.
 fn is_first_argument(command: &str, words: &str) -> bool {
     words.match_indices(' ').any(|(at, _)| {
-        let (program, arguments) = (&words[..at], &words[at + 1..]);
+        let program = &words[..at];
+        let arguments = &words[at + 1..];
         arguments.split(' ').next() == Some(command)
             && (!program.contains(' ') || Path::new(program).is_file())
     })
@@ -109,10 +110,8 @@ mod tests {
             return writeln!(std::io::stderr(), "skipped: ps is not installed").unwrap();
         }
         let dir = tempfile::tempdir().unwrap();
-        let (program, command) = (
-            dir.path().join("with a space"),
-            format!("serve-{}", std::process::id()),
-        );
+        let program = dir.path().join("with a space");
+        let command = format!("serve-{}", std::process::id());
         std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);

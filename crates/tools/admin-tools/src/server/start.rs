@@ -149,7 +149,8 @@ fn report_started(
     is_ready: bool,
 ) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
-        let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());
+        let node_id = mark.node_id.parse::<i32>().ok();
+        let log = log.display().to_string();
         print_json(
             session,
             &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}),

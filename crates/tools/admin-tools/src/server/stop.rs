@@ -57,7 +57,8 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let (node_id, role) = (options.value("node-id")?, options.value("process-role")?);
+    let node_id = options.value("node-id")?;
+    let role = options.value("process-role")?;
     let name = session
         .variable("SIGNAL")
         .filter(|name| !name.is_empty())
@@ -145,7 +146,8 @@ pub(super) fn stop_all(
     starter: &str,
 ) -> anyhow::Result<Exit> {
     const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-    let (noun, stopping) = (kind.noun, find_running(kind.command)?);
+    let noun = kind.noun;
+    let stopping = find_running(kind.command)?;
     if session.format() == Format::Json {
         print_json(
             session,

@@ -215,10 +215,8 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         } else {
             assignment_text(&member.assignment)
         };
-        let (count, epoch) = (
-            member.assignment.len().to_string(),
-            member.member_epoch.to_string(),
-        );
+        let count = member.assignment.len().to_string();
+        let epoch = member.member_epoch.to_string();
         lines += &columns([
             &group.group,
             &member.consumer_id,

@@ -178,7 +178,8 @@ fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Fai
                 "Can't parse feature=level string {argument}: equals sign not found."
             ));
         };
-        let (name, level) = (name.trim(), level.trim());
+        let name = name.trim();
+        let level = level.trim();
         match level.parse() {
             Ok(level) => Ok((name.to_owned(), level)),
             Err(_) => fail(format!(

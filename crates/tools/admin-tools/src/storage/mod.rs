@@ -169,7 +169,8 @@ fn parse_level(argument: &str) -> Result<(String, i16), Failure> {
              'group.version=1')"
         )));
     };
-    let (name, level) = (name.trim().to_owned(), level.trim());
+    let name = name.trim().to_owned();
+    let level = level.trim();
     let level = level.parse().map_err(|_| {
         Failure::new(format!(
             "Invalid version format: {level} for feature {name}"

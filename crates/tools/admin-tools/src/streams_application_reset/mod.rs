@@ -398,7 +398,8 @@ async fn plan_offsets(
     target: anyhow::Result<ResetTarget>,
     topics: &BTreeSet<String>,
 ) -> anyhow::Result<Plan> {
-    let (inputs, intermediates) = (&request.input_topics, &request.intermediate_topics);
+    let inputs = &request.input_topics;
+    let intermediates = &request.intermediate_topics;
     let mut plan = Plan::default();
     let plain = is_plain(session);
     if !intermediates.is_empty() {

@@ -138,10 +138,8 @@ async fn clamp_to_log(
     let ends = end_offsets(admin, partitions).await?;
     let mut offsets = BTreeMap::new();
     for (partition, offset) in wanted {
-        let (start, end) = (
-            starts.get(&partition).copied().unwrap_or(0),
-            ends.get(&partition).copied().unwrap_or(i64::MAX),
-        );
+        let start = starts.get(&partition).copied().unwrap_or(0);
+        let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
         let adjusted = if offset >= end {
             print_line(
                 session,

@@ -245,10 +245,8 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
         "TARGET-ASSIGNMENT-EPOCH",
         "#MEMBERS",
     ]);
-    let (epoch, target_epoch) = (
-        group.group_epoch.to_string(),
-        group.target_assignment_epoch.to_string(),
-    );
+    let epoch = group.group_epoch.to_string();
+    let target_epoch = group.target_assignment_epoch.to_string();
     heading
         + &line([
             &group.group,

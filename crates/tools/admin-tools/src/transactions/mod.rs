@@ -335,10 +335,8 @@ impl Action {
 
 impl Transaction {
     fn read(options: &Options) -> anyhow::Result<Transaction> {
-        let (start_offset, id) = (
-            parse_number(options, "start-offset")?,
-            parse_number(options, "producer-id")?,
-        );
+        let start_offset = parse_number(options, "start-offset")?;
+        let id = parse_number(options, "producer-id")?;
         if let Some(offset) = start_offset {
             return Ok(Transaction::StartOffset(offset));
         }

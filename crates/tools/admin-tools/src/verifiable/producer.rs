@@ -189,7 +189,8 @@ async fn produce(
             _ = signals.next() => {}
         }
     }
-    let (sent, acked) = (sending.sent, sending.acked.load(Ordering::Relaxed));
+    let sent = sending.sent;
+    let acked = sending.acked.load(Ordering::Relaxed);
     drop(sending);
     events.emitter().emit("shutdown_complete", json!({}));
     let seconds = started.elapsed().as_secs_f64();
@@ -244,7 +245,8 @@ impl SendLoop<'_> {
         let (key, value) = self.request.record(self.sent);
         self.sent += 1;
         let topic = self.request.topic.as_str();
-        let (emitter, acked) = (self.emitter.clone(), Arc::clone(&self.acked));
+        let emitter = self.emitter.clone();
+        let acked = Arc::clone(&self.acked);
         let max_block = self.max_block;
         let told = (topic.to_owned(), key.clone(), value.clone());
         let callback = move |outcome: Result<RecordMetadata, ClientError>| match outcome {

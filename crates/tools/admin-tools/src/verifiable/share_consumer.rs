@@ -198,7 +198,8 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let emitter = events.emitter().clone();
     emitter.emit("startup_complete", json!({}));
     let acknowledged = Arc::<AckCounter>::default();
-    let (listening, counting) = (emitter.clone(), Arc::clone(&acknowledged));
+    let listening = emitter.clone();
+    let counting = Arc::clone(&acknowledged);
     let pattern = request.pattern.clone();
     consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
         let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();

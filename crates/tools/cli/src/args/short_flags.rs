@@ -93,10 +93,8 @@ pub(super) fn expand(
             hint(command, letter, body)
         )));
     };
-    let (long, rest) = (
-        arg.get_long().unwrap_or_default(),
-        &body[letter.len_utf8()..],
-    );
+    let long = arg.get_long().unwrap_or_default();
+    let rest = &body[letter.len_utf8()..];
     Ok(Some(if rest.is_empty() || rest.starts_with('=') {
         (format!("--{long}{rest}"), None)
     } else if arg.get_action().takes_values() {

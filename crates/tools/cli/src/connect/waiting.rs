@@ -189,7 +189,8 @@ pub async fn connect_within<C: Client>(
         }
         Err(error) => Err(error.into()),
     };
-    let (mut failures, mut is_told) = (0, session.has_quiet_flag());
+    let mut failures = 0;
+    let mut is_told = session.has_quiet_flag();
     loop {
         if let Ok(client) = &outcome {
             session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);

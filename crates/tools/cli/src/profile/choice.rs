@@ -269,10 +269,8 @@ impl ProfileSelection {
         let mut guarded: Vec<KnownProfile> =
             guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.shared_sort_by_key(|profile| !profile.read_only);
-        let (consent, local_broker) = (
-            Arc::clone(session.consent()),
-            session.local_broker().cloned(),
-        );
+        let consent = Arc::clone(session.consent());
+        let local_broker = session.local_broker().cloned();
         let has_empty_variable = session
             .variable("KAFKA_BOOTSTRAP_SERVERS")
             .is_some_and(|servers| servers.trim().is_empty());
@@ -316,11 +314,9 @@ impl ProfileSelection {
     /// Returns the change guard for the registry at `urls`, selected like a cluster's guard.
     pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
         let given = addresses::from_registry_urls(urls);
-        let (chosen, guarded, consent) = (
-            self.chosen.clone(),
-            self.guarded.clone(),
-            Arc::clone(&self.consent),
-        );
+        let chosen = self.chosen.clone();
+        let guarded = self.guarded.clone();
+        let consent = Arc::clone(&self.consent);
         // Deferred until the first change, because the comparison may need DNS lookups.
         let found = OnceLock::new();
         Arc::new(move || {
@@ -508,7 +504,8 @@ impl ProfileSelection {
                 is_fallback: false,
             });
         };
-        let (name, own) = (&profile.name, own.unwrap_or_default());
+        let name = &profile.name;
+        let own = own.unwrap_or_default();
         match by {
             // Apply an explicit `--profile` to any address, which may be a controller or a tunnel.
             ChosenBy::Flag => Ok(Profile {
@@ -546,22 +543,19 @@ impl ProfileSelection {
             })
             .filter(|_| !is_redirected)
             .map(|_| cluster_cache_key(&profile.properties));
-        let (profile, consent, clusters) = (
-            profile.clone(),
-            Arc::clone(&self.consent),
-            self.clusters.clone(),
-        );
+        let profile = profile.clone();
+        let consent = Arc::clone(&self.consent);
+        let clusters = self.clusters.clone();
         let others: Vec<KnownProfile> = self
             .guarded
             .iter()
             .filter(|other| other.name != profile.name)
             .cloned()
             .collect();
-        let (reached, first_id) = (
-            Arc::new(ConnectedCluster::default()),
-            Arc::new(OnceLock::<Option<String>>::new()),
-        );
-        let (answer, first_answer) = (Arc::clone(&reached), Arc::clone(&first_id));
+        let reached = Arc::new(ConnectedCluster::default());
+        let first_id = Arc::new(OnceLock::<Option<String>>::new());
+        let answer = Arc::clone(&reached);
+        let first_answer = Arc::clone(&first_id);
         let guard = ChangeGuard::by_api(move |api| {
             profile.allows(api, &consent)?;
             let find = |met: &ClusterInfo| {
@@ -618,10 +612,8 @@ impl ProfileSelection {
             return Profile::default();
         }
         let given = Addresses::parse(given.unwrap_or_default());
-        let (guarded, also) = (
-            self.guarded.clone(),
-            also.map(|profile| profile.name.clone()),
-        );
+        let guarded = self.guarded.clone();
+        let also = also.map(|profile| profile.name.clone());
         let consent = Arc::clone(&self.consent);
         let find = move |met: Option<&ClusterInfo>| {
             let found = guarded
@@ -641,7 +633,8 @@ impl ProfileSelection {
             .map(|profile| profile.name.clone())
             .unwrap_or_default();
         let reached = Arc::new(ConnectedCluster::default());
-        let (answer, consent) = (Arc::clone(&reached), Arc::clone(&self.consent));
+        let answer = Arc::clone(&reached);
+        let consent = Arc::clone(&self.consent);
         let is_unchosen = self.chosen.is_none();
         let guard = ChangeGuard::by_api(move |api| {
             // Creating a topic destroys nothing, so allow it when no profile is selected.

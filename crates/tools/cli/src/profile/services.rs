@@ -49,7 +49,8 @@ impl ProfileService {
 
     /// Returns whether each URL of `list` is an instance of this service.
     pub fn is_at(&self, list: &str) -> bool {
-        let (own, given) = (split_urls(&self.url), split_urls(list));
+        let own = split_urls(&self.url);
+        let given = split_urls(list);
         !given.is_empty() && given.iter().all(|url| own.contains(url))
     }
 

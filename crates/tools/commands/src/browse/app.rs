@@ -45,7 +45,8 @@ pub(super) struct App {
 impl App {
     pub(super) fn new(context: Context, cluster: String, topic: Option<String>) -> App {
         let records = topic.map(|topic| Records::new(&context, topic, None));
-        let (topics, groups) = (Topics::new(&context), Groups::new(&context));
+        let topics = Topics::new(&context);
+        let groups = Groups::new(&context);
         App {
             context,
             cluster,
@@ -177,7 +178,8 @@ impl App {
     /// Draws a frame, and tells the jobs which rows are visible. `lost` is a lost-broker notice.
     pub(super) fn draw(&mut self, canvas: &mut Canvas, lost: Option<String>) {
         let whole = canvas.area();
-        let (width, height) = (usize::from(whole.width), usize::from(whole.height));
+        let width = usize::from(whole.width);
+        let height = usize::from(whole.height);
         let problem = match &self.records {
             Some(records) => records.problem(),
             None if self.is_on_groups => self.groups.job.problem.as_ref(),
@@ -325,14 +327,12 @@ fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
 fn draw_help(canvas: &mut Canvas, area: Rect) {
     let width = (area.width / 2).min(44);
     for (column, sections) in (0..).zip(HELP) {
-        let (area, mut row) = (
-            Rect {
-                x: column * width,
-                width,
-                ..area
-            },
-            1,
-        );
+        let area = Rect {
+            x: column * width,
+            width,
+            ..area
+        };
+        let mut row = 1;
         for (title, keys) in sections {
             canvas.put(line(area, row), title, STRONG_STYLE);
             for (number, (keys, meaning)) in keys.iter().enumerate() {

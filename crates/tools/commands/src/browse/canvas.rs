@@ -267,14 +267,12 @@ impl Canvas {
             let is_selected = number == selected + 1;
             let mut rest = whole;
             for &(at, width) in &shown {
-                let (text, style) = (
-                    &row[at].text,
-                    if is_selected {
-                        SELECTED
-                    } else {
-                        style(row[at].tone)
-                    },
-                );
+                let text = &row[at].text;
+                let style = if is_selected {
+                    SELECTED
+                } else {
+                    style(row[at].tone)
+                };
                 let place = Rect {
                     width: rest.width.min(width as u16),
                     ..rest

@@ -61,7 +61,9 @@ impl StyledText {
 
 /// Returns the start position of each row when `text` is wrapped to `width`.
 fn row_starts(text: &str, width: usize) -> Vec<usize> {
-    let (mut starts, mut start, mut used) = (vec![0], 0, 0);
+    let mut starts = vec![0];
+    let mut start = 0;
+    let mut used = 0;
     for (at, character) in text.char_indices() {
         let needed = match character {
             ' '..='~' => 1,
@@ -74,12 +76,14 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             _ => character.width().unwrap_or(0),
         };
         if (used > 0 && used + needed > width) || at - start > MAX_ROW_BYTES {
-            (start, used) = (at, 0);
+            start = at;
+            used = 0;
             starts.push(start);
         }
         used += needed;
         if character == '\n' && at + 1 < text.len() {
-            (start, used) = (at + 1, 0);
+            start = at + 1;
+            used = 0;
             starts.push(start);
         }
     }
@@ -143,10 +147,8 @@ impl Body {
                 kinds,
                 starts,
             } => {
-                let (start, end) = (
-                    starts[row],
-                    starts.get(row + 1).copied().unwrap_or(text.len()),
-                );
+                let start = starts[row];
+                let end = starts.get(row + 1).copied().unwrap_or(text.len());
                 let first = kinds
                     .partition_point(|(at, _)| *at <= start)
                     .saturating_sub(1);
@@ -225,24 +227,27 @@ impl RecordDetail {
     }
 
     pub(super) fn toggle_hex(&mut self) {
-        (self.is_hex, self.laid_out, self.top) = (!self.is_hex, None, 0);
+        self.is_hex = !self.is_hex;
+        self.laid_out = None;
+        self.top = 0;
     }
 
     /// Fetches the whole record if the row is truncated.
     pub(super) fn complete(&mut self, context: &Context, topic: &str) {
         if let Some(whole) = self.job.as_mut().and_then(Job::take) {
-            (self.job, self.laid_out, self.is_deleted) = (None, None, whole.is_none());
+            self.job = None;
+            self.laid_out = None;
+            self.is_deleted = whole.is_none();
             if let Some(whole) = whole {
                 self.row = whole;
             }
         } else if self.row.is_truncated && self.job.is_none() && !self.is_deleted {
-            let (
-                topic,
-                Row {
-                    partition, offset, ..
-                },
-            ) = (topic.to_owned(), &self.row);
-            let (partition, offset) = (*partition, *offset);
+            let topic = topic.to_owned();
+            let Row {
+                partition, offset, ..
+            } = &self.row;
+            let partition = *partition;
+            let offset = *offset;
             self.job = Some(context.start(move |context, reporter| {
                 Box::pin(pages::record(context, topic, partition, offset, reporter))
             }));
@@ -283,7 +288,8 @@ impl RecordDetail {
             .take()
             .filter(|(wrapped_at, _)| *wrapped_at == width)
             .map_or_else(|| self.bodies(width), |it| it.1);
-        (self.height, self.rows) = (area.height.into(), bodies.iter().map(Body::rows).sum());
+        self.height = area.height.into();
+        self.rows = bodies.iter().map(Body::rows).sum();
         self.top = self.top.min(self.rows.saturating_sub(self.height));
         let mut first = 0;
         for body in &bodies {

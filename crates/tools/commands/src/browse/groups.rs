@@ -124,7 +124,8 @@ impl Groups {
     }
 
     fn arrange(&mut self, names: Option<Vec<String>>) {
-        let (known, is_by_lag) = (&self.known, self.is_by_lag);
+        let known = &self.known;
+        let is_by_lag = self.is_by_lag;
         self.catalog.arrange(names, &|name| {
             known.get(name).filter(|_| is_by_lag)?.0.lag().total
         });
@@ -193,7 +194,8 @@ impl Groups {
                 return ViewRequest::Ask(PromptKind::Filter, self.catalog.filter.clone());
             }
             Key::Letter('s') => {
-                (self.is_by_lag, self.catalog.selection.at) = (!self.is_by_lag, 0);
+                self.is_by_lag = !self.is_by_lag;
+                self.catalog.selection.at = 0;
                 self.arrange(None);
             }
             _ => {}
@@ -228,7 +230,8 @@ impl Groups {
         let Some(Group(group)) = self.known.get(&opened.name) else {
             return "Describing the group…".to_owned();
         };
-        let (members, partitions) = (group.members().len() as i64, group.partitions.len() as i64);
+        let members = group.members().len() as i64;
+        let partitions = group.partitions.len() as i64;
         let idle = group
             .idle_text()
             .map_or(String::new(), |it| format!(", {it}"));
@@ -288,7 +291,8 @@ impl Group {
 
     /// Returns a group's statistics cells. The sparkline shows the last `width` lag samples.
     fn stat_cells(&self, width: usize) -> Vec<TableCell> {
-        let (rates, lag) = (self.0.rates(), self.lag());
+        let rates = self.0.rates();
+        let lag = self.lag();
         let graph: Vec<char> = self.0.lag_graph().chars().collect();
         let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
         let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
@@ -319,7 +323,8 @@ impl Group {
     }
 
     fn draw(&self, opened: &mut OpenedGroup, canvas: &mut Canvas, area: Rect) {
-        let (rates, lag) = (self.0.rates(), self.lag());
+        let rates = self.0.rates();
+        let lag = self.lag();
         let mut rest = line(area, 0);
         for (label, cell) in [
             ("lag ", lag.clone()),
@@ -349,10 +354,8 @@ impl Group {
             height: area.height - above,
             ..area
         };
-        let (partitions, height) = (
-            &self.0.partitions,
-            usize::from(area.height).saturating_sub(1),
-        );
+        let partitions = &self.0.partitions;
+        let height = usize::from(area.height).saturating_sub(1);
         if opened.shows_members {
             let row = |member: &Member| -> Vec<TableCell> {
                 let own = partitions

@@ -39,13 +39,11 @@ impl Context {
         work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static,
     ) -> Job<T> {
         let (sender, reports) = mpsc::channel();
-        let (context, reporter) = (
-            self.clone(),
-            Reporter {
-                sender,
-                updates: Arc::clone(&self.updates),
-            },
-        );
+        let context = self.clone();
+        let reporter = Reporter {
+            sender,
+            updates: Arc::clone(&self.updates),
+        };
         let (cancel, cancelled) = oneshot::channel();
         let problem = self
             .spawn(Box::new(move || work(context, reporter)), cancelled)

@@ -54,7 +54,8 @@ impl Prompt {
             .trim_end()
             .trim_end_matches(|letter: char| !letter.is_whitespace())
             .len();
-        let (at, end) = (self.at, self.text.len());
+        let at = self.at;
+        let end = self.text.len();
         self.mistake = None;
         let removed = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
             (KeyCode::Left, _) | (KeyCode::Char('b'), true) => left..left,

@@ -196,7 +196,9 @@ impl Records {
             }
             Key::Letter('f') if window.is_following => window.stop_following(),
             Key::Letter('f') => {
-                (window.is_following, window.is_centred, window.selection.at) = (true, false, 0);
+                window.is_following = true;
+                window.is_centred = false;
+                window.selection.at = 0;
                 if !window.reaches_newest() {
                     self.jump_to(context, Origin::Newest);
                 }
@@ -437,10 +439,12 @@ impl Records {
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
-        let (mut list, mut beside) = (area, area);
+        let mut list = area;
+        let mut beside = area;
         if !self.is_opened && area.width >= SPLIT_VIEW_MIN_WIDTH {
             list.width = area.width * 3 / 5;
-            (beside.x, beside.width) = (list.right() + 3, area.width - list.width - 3);
+            beside.x = list.right() + 3;
+            beside.width = area.width - list.width - 3;
             for row in 0..usize::from(area.height) {
                 canvas.put(
                     line(
@@ -468,7 +472,8 @@ impl Records {
     }
 
     fn draw_list(&mut self, canvas: &mut Canvas, area: Rect) {
-        let (window, height) = (&mut self.window, usize::from(area.height).saturating_sub(1));
+        let window = &mut self.window;
+        let height = usize::from(area.height).saturating_sub(1);
         if window.is_centred {
             window.selection.top = window.selection.at.saturating_sub(height / 2);
         }
@@ -478,10 +483,8 @@ impl Records {
             .collect();
         let today = time::utc_text(SystemClock::new().now_ms());
         let cells = |row: &&Row| -> Vec<TableCell> {
-            let (key, value) = (
-                one_line(row.key.as_ref(), MISSING),
-                one_line(row.value.as_ref(), "null"),
-            );
+            let key = one_line(row.key.as_ref(), MISSING);
+            let value = one_line(row.value.as_ref(), "null");
             let key = TableCell {
                 text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle),
                 ..key

@@ -146,11 +146,14 @@ impl Window {
     }
 
     pub(super) fn stop_reading(&mut self) {
-        (self.paging, self.is_stopped) = (None, true);
+        self.paging = None;
+        self.is_stopped = true;
     }
 
     pub(super) fn stop_following(&mut self) {
-        (self.is_following, self.following, self.per_second) = (false, None, None);
+        self.is_following = false;
+        self.following = None;
+        self.per_second = None;
     }
 
     pub(super) fn step(&mut self, step: ScrollStep) {
@@ -189,7 +192,8 @@ impl Window {
             return;
         }
         if self.is_following && self.following.is_none() {
-            let (scope, seen) = (self.scope.clone(), self.newer.edge.clone());
+            let scope = self.scope.clone();
+            let seen = self.newer.edge.clone();
             self.following = Some(context.start(|context, reporter| {
                 Box::pin(pages::follow(context, scope, seen, reporter))
             }));
@@ -238,7 +242,8 @@ impl Window {
         } = progress;
         self.remarks = remarks;
         if self.extent.replace(extent).is_none() {
-            (self.newer.edge, self.older.edge) = (edge.clone(), edge.clone());
+            self.newer.edge = edge.clone();
+            self.older.edge = edge.clone();
         }
         self.incomplete_reason = incomplete_reason.or(self.incomplete_reason.take());
         if is_last {
@@ -267,13 +272,15 @@ impl Window {
     fn add_new_rows(&mut self, fresh: NewRows) {
         if let Some(edge) = fresh.gap {
             self.rows.clear();
-            (self.older, self.paging) = (WindowEdge { edge, left: None }, None);
+            self.older = WindowEdge { edge, left: None };
+            self.paging = None;
         }
         self.newer = WindowEdge {
             edge: fresh.ends,
             left: Some(0),
         };
-        (self.extent, self.per_second) = (fresh.extent.or(self.extent), fresh.per_second);
+        self.extent = fresh.extent.or(self.extent);
+        self.per_second = fresh.per_second;
         self.incomplete_reason = fresh.incomplete_reason.or(self.incomplete_reason.take());
         fresh
             .rows

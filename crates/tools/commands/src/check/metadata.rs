@@ -51,7 +51,8 @@ pub(super) fn check(
         }
     }
     for log in logs.iter() {
-        let (image, name) = (metadata.loader.next(), &log.topic_partition);
+        let image = metadata.loader.next();
+        let name = &log.topic_partition;
         if is_tiered(image, log) {
             tiered.push(log.dir.clone());
         }
@@ -203,10 +204,8 @@ impl MetadataChecker<'_> {
                 }
             }
             if batch.header.base_offset >= self.loaded_to && self.is_whole {
-                let (base_offset, epoch) = (
-                    batch.header.base_offset,
-                    batch.header.partition_leader_epoch,
-                );
+                let base_offset = batch.header.base_offset;
+                let epoch = batch.header.partition_leader_epoch;
                 let batch_of = CommittedBatch {
                     base_offset,
                     epoch,
@@ -247,7 +246,8 @@ impl MetadataChecker<'_> {
 
     /// Checks that the log belongs to a partition that exists.
     fn check_log(&mut self, image: &MetadataImage, log: &CheckedLog) {
-        let (topic, partition) = (&log.topic_partition.topic, log.topic_partition.partition);
+        let topic = &log.topic_partition.topic;
+        let partition = log.topic_partition.partition;
         let id = partition_metadata::read(&log.dir).ok().flatten();
         let problem = match image.topics.topic(topic) {
             None => "the metadata knows no topic of this name".to_owned(),

@@ -168,7 +168,8 @@ pub(super) fn run(
         .iter()
         .flat_map(|node| node.directories.clone())
         .collect();
-    let (mut locks, mut is_in_use) = (Vec::new(), false);
+    let mut locks = Vec::new();
+    let mut is_in_use = false;
     for directory in &directories {
         match lock(directory)? {
             Lock::Taken if changes || nodes.len() > 1 => {
@@ -208,7 +209,8 @@ pub(super) fn run(
     }
     if is_in_use && !report.findings.is_empty() {
         // Check again: in-progress writes have finished by now, while real corruption remains.
-        let (again, mut twice) = (check_nodes(session, &nodes)?.findings, Vec::new());
+        let again = check_nodes(session, &nodes)?.findings;
+        let mut twice = Vec::new();
         for finding in report.findings {
             if again.contains(&finding) && !twice.contains(&finding) {
                 twice.push(finding);
@@ -358,7 +360,9 @@ fn check_node(
     for directory in directories {
         checker.check_dir(directory)?;
     }
-    let (counts, mut logs, without_log) = (checker.counts, checker.logs, checker.without_log);
+    let counts = checker.counts;
+    let mut logs = checker.logs;
+    let without_log = checker.without_log;
     let metadata = directories
         .iter()
         .map(|directory| directory.join(CLUSTER_METADATA_DIR))

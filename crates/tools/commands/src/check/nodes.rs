@@ -17,7 +17,8 @@ pub(super) struct Node {
 /// Groups the directories by node. Fails if they belong to different clusters.
 pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
     let mut of_cluster: Option<(String, PathBuf)> = None;
-    let (mut nodes, mut unknown) = (BTreeMap::<i32, Vec<PathBuf>>::new(), Vec::new());
+    let mut nodes = BTreeMap::<i32, Vec<PathBuf>>::new();
+    let mut unknown = Vec::new();
     for directory in directories {
         for directory in log_dirs_in(directory)? {
             // A missing or corrupt `meta.properties` is reported later, by the directory check.
@@ -28,7 +29,8 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
             let (cluster, first) = of_cluster
                 .get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
             if *cluster != properties.cluster_id {
-                let (first, other) = (first.display(), directory.display());
+                let first = first.display();
+                let other = directory.display();
                 let problem = format!(
                     "{first} belongs to cluster {cluster}, but {other} belongs to cluster {}",
                     properties.cluster_id

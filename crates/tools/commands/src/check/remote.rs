@@ -102,7 +102,8 @@ async fn check_partition<'a>(
         findings: Vec::new(),
         notes: Vec::new(),
     };
-    let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
+    let turns = Arc::new(Semaphore::new(CONCURRENT_SEGMENTS));
+    let mut tasks = Vec::new();
     for segment in listed {
         if segment.is_whole {
             tasks.push((
@@ -114,14 +115,16 @@ async fn check_partition<'a>(
                 )),
             ));
         } else {
-            let (id, offset) = (segment.id, segment.start_offset);
+            let id = segment.id;
+            let offset = segment.start_offset;
             checked.notes.push(format!(
                 "the segment {id} at offset {offset} lacks objects, as during an upload or a \
                  deletion"
             ));
         }
     }
-    let (mut described, mut failures) = (Vec::new(), Vec::new());
+    let mut described = Vec::new();
+    let mut failures = Vec::new();
     for (segment, task) in tasks {
         let (metadata, result) = task.await.expect("the check of a segment does not panic");
         described.extend(metadata);
@@ -265,7 +268,8 @@ fn print(
 }
 
 fn partition_json(checked: &PartitionCheck<'_>) -> Value {
-    let (first, history) = (&checked.listed[0], checked.history.as_ref());
+    let first = &checked.listed[0];
+    let history = checked.history.as_ref();
     let bytes: u64 = checked
         .listed
         .iter()

@@ -60,10 +60,8 @@ pub(super) fn run(
         }
         let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
         let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-        let (can, warnings) = (
-            if problems == 0 { "can" } else { "cannot" },
-            findings.len() - problems,
-        );
+        let can = if problems == 0 { "can" } else { "cannot" };
+        let warnings = findings.len() - problems;
         writeln!(
             session.out,
             "{node} {can} change to ottla: {}, {}",

@@ -15,7 +15,8 @@ pub(super) fn check_not_uploaded(
     log: &CheckedLog,
     offset: i64,
 ) -> anyhow::Result<()> {
-    let (name, files) = (log.topic_partition.to_string(), fs::list(&log.dir)?);
+    let name = log.topic_partition.to_string();
+    let files = fs::list(&log.dir)?;
     let bases = files.iter().filter_map(|path| {
         path.file_name()?
             .to_str()?

@@ -156,8 +156,10 @@ impl Invocation {
         command: Command,
         words: &[String],
     ) -> Invocation {
-        let (mut flags, mut operands) = (Vec::new(), Vec::new());
-        let (mut pending, mut has_only_operands) = (None::<(&Arg, bool)>, false);
+        let mut flags = Vec::new();
+        let mut operands = Vec::new();
+        let mut pending = None::<(&Arg, bool)>;
+        let mut has_only_operands = false;
         for word in words {
             let is_flag = word.starts_with('-') && !has_only_operands;
             let (arg, value) = match pending.take() {
@@ -175,10 +177,8 @@ impl Invocation {
                     continue;
                 }
             };
-            let (takes_values, count) = (
-                arg.get_action().takes_values(),
-                arg.get_num_args().unwrap_or_default(),
-            );
+            let takes_values = arg.get_action().takes_values();
+            let count = arg.get_num_args().unwrap_or_default();
             pending = match value {
                 Some(_) => (count.max_values() > 1).then_some((arg, false)),
                 None => takes_values.then_some((arg, count.min_values() > 0)),
@@ -188,8 +188,9 @@ impl Invocation {
             }
         }
         let pending = pending.map(|(arg, is_required)| (arg.clone(), is_required));
-        let (program, variables, verbs) =
-            (program.to_owned(), session.variables().clone(), Vec::new());
+        let program = program.to_owned();
+        let variables = session.variables().clone();
+        let verbs = Vec::new();
         Invocation {
             program,
             command,
@@ -215,10 +216,8 @@ impl Invocation {
 
     /// Parses the positional arguments of a command other than a short command.
     fn with_operands(mut self) -> Invocation {
-        let (count, action) = (
-            self.operands.len(),
-            self.operands.first().map(String::as_str),
-        );
+        let count = self.operands.len();
+        let action = self.operands.first().map(String::as_str);
         let next = match (self.program.as_str(), action) {
             ("schemas", Some(action)) => {
                 let operands = schemas::ACTIONS

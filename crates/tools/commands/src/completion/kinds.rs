@@ -120,10 +120,8 @@ pub(super) fn kind_of_arg(program: &str, arg: &Arg) -> Option<Kind> {
         ValueHint::DirPath => return Some(Kind::Folders),
         _ => {}
     }
-    let (name, value) = (
-        arg.get_long().unwrap_or(arg.get_id().as_str()),
-        value_name(arg).trim_end_matches(",..."),
-    );
+    let name = arg.get_long().unwrap_or(arg.get_id().as_str());
+    let value = value_name(arg).trim_end_matches(",...");
     let is_free = FREE_FORM_ARGUMENTS.split(' ').any(|free| free == name);
     kind_by_program(program, name, value)
         .or_else(|| kind_by_name(program, name))

@@ -111,7 +111,8 @@ struct WordSplitter<'a> {
 
 impl<'a> WordSplitter<'a> {
     fn read(&mut self, letter: char) {
-        let (shell, quote) = (self.shell, self.line.quote);
+        let shell = self.shell;
+        let quote = self.line.quote;
         let escape = if shell == Shell::PowerShell {
             '`'
         } else {

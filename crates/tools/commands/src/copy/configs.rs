@@ -43,7 +43,8 @@ pub(super) fn new_topic_configs(
     defaults: &Configs,
     replicas: i16,
 ) -> (Configs, Configs) {
-    let (mut set, mut left_out) = (given.clone(), Configs::new());
+    let mut set = given.clone();
+    let mut left_out = Configs::new();
     let inherited = source
         .inherited_configs
         .iter()
@@ -125,10 +126,8 @@ pub(super) fn find_cleanup_risks(
     now_ms: i64,
 ) -> Vec<CleanupRisk> {
     let has = |policy: Option<&str>, part: &str| policy.is_some_and(|policy| policy.contains(part));
-    let (policy, source_policy) = (
-        value(target, "cleanup.policy"),
-        source.config("cleanup.policy"),
-    );
+    let policy = value(target, "cleanup.policy");
+    let source_policy = source.config("cleanup.policy");
     let limit = |name: &str| {
         number(value(target, name)).filter(|limit| *limit >= 0 && has(policy, "delete"))
     };

@@ -173,7 +173,8 @@ pub(super) async fn commit(
     groups: &mut GroupOffsets,
     overwrites: bool,
 ) -> anyhow::Result<(SkippedGroups, SkippedGroups)> {
-    let (topic, mut refused) = (&sink.topic, SkippedGroups::new());
+    let topic = &sink.topic;
+    let mut refused = SkippedGroups::new();
     if groups.is_empty() {
         return Ok((SkippedGroups::new(), refused));
     }
@@ -189,7 +190,8 @@ pub(super) async fn commit(
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
     // Journal both the old and new offsets, because a crash may leave either in the target.
-    let (mut before, mut after) = (sink.journal.notes().clone(), sink.journal.notes().clone());
+    let mut before = sink.journal.notes().clone();
+    let mut after = sink.journal.notes().clone();
     for (group, offsets) in &*groups {
         for (partition, new) in offsets {
             let known = before

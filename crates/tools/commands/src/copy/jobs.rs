@@ -73,12 +73,10 @@ pub(super) async fn run(
     )? {
         return Ok(Exit::FAILURE);
     }
-    let (mut signals, mut results, mut total, mut exit) = (
-        LazySignals::default(),
-        Vec::new(),
-        CopyProgress::default(),
-        Exit::SUCCESS,
-    );
+    let mut signals = LazySignals::default();
+    let mut results = Vec::new();
+    let mut total = CopyProgress::default();
+    let mut exit = Exit::SUCCESS;
     for Job {
         mut origin,
         mut plan,

@@ -248,7 +248,8 @@ async fn open_topics(
     names: &[String],
     has_groups: bool,
 ) -> anyhow::Result<Vec<CopySource>> {
-    let (mut groups, mut origins) = (SourceGroups::new(names), Vec::new());
+    let mut groups = SourceGroups::new(names);
+    let mut origins = Vec::new();
     for name in names {
         origins.push(
             CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?,

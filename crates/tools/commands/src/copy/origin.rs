@@ -122,7 +122,8 @@ impl CopySource {
 
     pub(super) fn from_file(options: &Options, path: &Path) -> anyhow::Result<CopySource> {
         let (archive, mut description) = Archive::open(path)?;
-        let (path, topic) = (path.display().to_string(), &description.topic);
+        let path = path.display().to_string();
+        let topic = &description.topic;
         if topic_name::validate(topic).is_err() || topic_name::is_internal(topic) {
             return Err(Failure::new(format!(
                 "{path} names the topic '{topic}', which cannot be copied"
@@ -138,7 +139,8 @@ impl CopySource {
             description.inherited_configs.clear();
         }
         let source = Source::from_file(archive, &description, options.has("allow-gaps"));
-        let (whole, period) = (description.partitions.clone(), Period::default());
+        let whole = description.partitions.clone();
+        let period = Period::default();
         Ok(CopySource {
             description,
             source,
@@ -153,7 +155,8 @@ impl CopySource {
     }
 
     pub(super) fn choose_groups(&mut self, options: &Options, by_default: bool) {
-        let (named, wanted) = (options.values("group"), wants_groups(options, by_default));
+        let named = options.values("group");
+        let wanted = wants_groups(options, by_default);
         self.description
             .groups
             .retain(|group, _| wanted && (named.is_empty() || named.contains(&group.as_str())));
@@ -183,8 +186,10 @@ impl CopySource {
         copied: &dyn Fn(i32) -> Option<(i64, i64)>,
     ) -> Result<Plan, Failure> {
         let mut plan = Plan::new(self.name.0.clone(), self.name.1.clone());
-        (plan.awaits_groups, plan.period) = (self.awaits_groups, self.period);
-        let (mut begins_early, mut cut_partitions) = (false, 0);
+        plan.awaits_groups = self.awaits_groups;
+        plan.period = self.period;
+        let mut begins_early = false;
+        let mut cut_partitions = 0;
         for (partition, (extent, whole)) in
             (0..).zip(self.description.partitions.iter().zip(&self.whole))
         {

@@ -53,7 +53,8 @@ pub(super) async fn run(
     bar.set_style(ProgressStyle::with_template(
         "{wide_bar} {percent:>3}% {msg}, {eta} left",
     )?);
-    let (tally, stops) = (Cell::new(CopyProgress::default()), Cell::new(false));
+    let tally = Cell::new(CopyProgress::default());
+    let stops = Cell::new(false);
     let show = |now: CopyProgress| {
         tally.set(now);
         let rate = HumanBytes((now.bytes as f64 / bar.elapsed().as_secs_f64().max(0.001)) as u64);

@@ -130,7 +130,8 @@ impl Selection {
         session: &mut Session,
         dir: &Path,
     ) -> anyhow::Result<Vec<String>> {
-        let (unreadable, mut all) = (|| format!("cannot read {}", dir.display()), BTreeSet::new());
+        let unreadable = || format!("cannot read {}", dir.display());
+        let mut all = BTreeSet::new();
         for entry in fs::read_dir(dir).with_context(unreadable)? {
             let name = entry
                 .with_context(unreadable)?

@@ -50,10 +50,8 @@ impl ClusterConnection {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
         };
-        let (name, servers) = (
-            options.value("to-profile")?,
-            options.value("to-bootstrap-server")?,
-        );
+        let name = options.value("to-profile")?;
+        let servers = options.value("to-bootstrap-server")?;
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(Usage::new(
                 "--to-command-config has no bootstrap.servers; add --to-bootstrap-server or \

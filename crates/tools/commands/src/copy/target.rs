@@ -102,7 +102,8 @@ impl PlannedTopic {
                 .max(plain.replication_factor.unwrap_or(1))
         });
         let (set, left_out) = configs::new_topic_configs(source, given, &values(plain)?, replicas);
-        (topic.configs, topic.replication_factor) = (set, Some(replicas));
+        topic.configs = set;
+        topic.replication_factor = Some(replicas);
         let values = values(request(side, &topic, true).await.with_context(refused)?)?;
         Ok(PlannedTopic {
             topic,

@@ -53,10 +53,8 @@ pub(super) fn plan_copy(
         format!("file {}, {state}", path.display()),
         json!({"file": path.to_string_lossy(), "created": !path.exists()}),
     );
-    (plan.configs, plan.groups) = (
-        origin.description.configs.clone(),
-        origin.description.groups.clone(),
-    );
+    plan.configs = origin.description.configs.clone();
+    plan.groups = origin.description.groups.clone();
     Ok((plan, sink))
 }
 

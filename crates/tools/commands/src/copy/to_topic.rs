@@ -89,14 +89,16 @@ async fn check_missing_records(
     sink: &TopicSink,
     values: &Configs,
 ) -> anyhow::Result<Vec<String>> {
-    let (name, mut warnings) = (&sink.topic.name, Vec::new());
+    let name = &sink.topic.name;
+    let mut warnings = Vec::new();
     let refused = |text: String, flag: &str| {
         Failure::new(text).advise(format!(
             "name a new topic, or add {flag} to continue without those records"
         ))
     };
     if let Some((partition, offsets)) = sink.find_skipped_range(&origin.description) {
-        let (first, last) = (offsets.start, offsets.end - 1);
+        let first = offsets.start;
+        let last = offsets.end - 1;
         let text = format!(
             "topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy \
              is already past them"
@@ -139,14 +141,13 @@ impl Target {
         name: &str,
         dir: &Path,
     ) -> anyhow::Result<Target> {
-        let (source, given, replicas) = (
-            &origin.description,
-            super::options::configs(options)?,
-            options.parsed("replication-factor")?,
-        );
+        let source = &origin.description;
+        let given = super::options::configs(options)?;
+        let replicas = options.parsed("replication-factor")?;
         let Some((topic, found)) = side.find(name).await? else {
             let draft = PlannedTopic::new(side, name, source, &given, replicas).await?;
-            let (values, own) = (draft.values.clone(), draft.topic.configs.clone());
+            let values = draft.values.clone();
+            let own = draft.topic.configs.clone();
             return Ok(Target {
                 state: State::Missing(draft),
                 values,
@@ -163,7 +164,8 @@ impl Target {
                 .advise("name another topic or cluster as the target")
                 .into());
         }
-        let (has, needs) = (topic.partitions as usize, source.partitions.len());
+        let has = topic.partitions as usize;
+        let needs = source.partitions.len();
         if has != needs {
             let advice = match has < needs {
                 true => format!(
@@ -181,10 +183,8 @@ impl Target {
             .into());
         }
         let entries = side.configs(name).await?;
-        let (values, own) = (
-            ottla_admin_tools::config_values::values(&entries),
-            ottla_admin_tools::config_values::topic_overrides(&entries),
-        );
+        let values = ottla_admin_tools::config_values::values(&entries);
+        let own = ottla_admin_tools::config_values::topic_overrides(&entries);
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| {
             journal
@@ -263,8 +263,8 @@ impl Target {
         let mut plan = origin.plan(options, &copied)?;
         let state = match &self.state {
             State::Missing(draft) => {
-                (plan.configs, plan.left_out) =
-                    (draft.topic.configs.clone(), draft.left_out.clone());
+                plan.configs = draft.topic.configs.clone();
+                plan.left_out = draft.left_out.clone();
                 let partitions = pluralize(origin.description.partitions.len(), "partition");
                 format!(
                     "new: {partitions}, replication factor {}",
@@ -523,7 +523,8 @@ pub(super) async fn copy(
     }
     // The plan has already warned about these records.
     sink.assumed = 0;
-    let (backoff, signals) = (RetryBackoff::new(&sink.topic), signals.listen()?);
+    let backoff = RetryBackoff::new(&sink.topic);
+    let signals = signals.listen()?;
     let ran = running::run(
         session,
         plan,

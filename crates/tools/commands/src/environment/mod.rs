@@ -70,10 +70,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let Some(words) = ottla_cli::help::parse_operands(session, command(), words)? else {
         return Ok(Exit::SUCCESS);
     };
-    let (defaults, file) = (
-        words[0].to_string_lossy().into_owned(),
-        words[1].to_string_lossy().into_owned(),
-    );
+    let defaults = words[0].to_string_lossy().into_owned();
+    let file = words[1].to_string_lossy().into_owned();
     let environment = session.variables().clone();
     let variables = ContainerEnv(&environment);
     let mut defaults = connect::properties_file(session, &defaults)?;

@@ -28,10 +28,8 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
             .filter(|item| !item.is_empty())
             .collect()
     };
-    let (controllers, protocols) = (
-        list("controller.listener.names"),
-        list("listener.security.protocol.map"),
-    );
+    let controllers = list("controller.listener.names");
+    let protocols = list("listener.security.protocol.map");
     let inter_broker = [
         list("inter.broker.listener.name"),
         list("security.inter.broker.protocol"),

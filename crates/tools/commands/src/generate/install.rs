@@ -42,7 +42,8 @@ pub(crate) fn run(
         Some(dir) => PathBuf::from(dir),
         None => default_root()?,
     };
-    let (section, pages) = (root.join("man1"), man::pages(own)?);
+    let section = root.join("man1");
+    let pages = man::pages(own)?;
     let written = fs::create_dir_all(&section).and_then(|()| {
         pages
             .iter()

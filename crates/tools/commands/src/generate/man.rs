@@ -62,9 +62,11 @@ pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>>
     );
     let ottla = Command::new("ottla")
         .about("Kafka as one native program: the broker and its command-line tools");
-    let (mut overview, mut pages) = (Page::new(&ottla, "ottla"), Vec::new());
+    let mut overview = Page::new(&ottla, "ottla");
+    let mut pages = Vec::new();
     for (program, command) in commands {
-        let (name, page) = (program.replace(' ', "-"), Page::new(&command, &program));
+        let name = program.replace(' ', "-");
+        let page = Page::new(&command, &program);
         pages.push((format!("{name}.1"), render(&program, &page, command)?));
         overview.commands.push((format!("{name}(1)"), page.about));
     }

@@ -223,11 +223,9 @@ fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
 }
 
 fn add_findings(check: &mut Check, plan: &Plan) {
-    let (mut racks, mut full, mut lopsided) = (
-        AffectedItems::new("partition"),
-        BTreeSet::new(),
-        BTreeMap::<i32, u64>::new(),
-    );
+    let mut racks = AffectedItems::new("partition");
+    let mut full = BTreeSet::new();
+    let mut lopsided = BTreeMap::<i32, u64>::new();
     for one in &plan.moves {
         match one.reason {
             Reason::Racks => racks.add(format_args!("{}", one.name)),
@@ -257,7 +255,8 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         {
             continue;
         }
-        let ((mean, brokers), mut items) = (plan.skewed(measure), AffectedItems::new("broker"));
+        let (mean, brokers) = plan.skewed(measure);
+        let mut items = AffectedItems::new("broker");
         for share in brokers {
             let [load, _] = share.load(measure);
             if measure == LoadMetric::Bytes && load.abs_diff(mean as u64) < MIN_SKEW_BYTES {
@@ -276,10 +275,8 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         let mean = if measure == LoadMetric::Bytes {
             HumanBytes(mean as u64).to_string()
         } else {
-            let (count, noun) = (
-                ((mean * 10.0).round() / 10.0).to_string(),
-                measure.to_string(),
-            );
+            let count = ((mean * 10.0).round() / 10.0).to_string();
+            let noun = measure.to_string();
             format!(
                 "{count} {}",
                 if count == "1" {

@@ -102,8 +102,9 @@ fn with_cause(
     severity: Status,
     texts: [&'static str; 3],
 ) {
-    let ([kind, state, advice], mut items, mut first) =
-        (texts, AffectedItems::new("replica"), None);
+    let [kind, state, advice] = texts;
+    let mut items = AffectedItems::new("replica");
+    let mut first = None;
     for (id, report) in &facts.tiers {
         for (name, it) in report
             .partitions

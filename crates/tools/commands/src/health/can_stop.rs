@@ -55,7 +55,8 @@ fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };
-    let (voters, majority) = (&leader.log.current_voters, leader.majority());
+    let voters = &leader.log.current_voters;
+    let majority = leader.majority();
     let is_unreachable = |id: i32| matches!(facts.brokers.get(&id), Some(Broker::Unreachable(_)));
     let others = voters.iter().filter(|voter| voter.replica_id != node);
     let left = others

@@ -134,7 +134,8 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
 
 fn check_nodes(facts: &Snapshot) -> Check {
     let mut check = Check::new("nodes");
-    let (mut fenced, mut silent) = (AffectedItems::new("broker"), AffectedItems::new("broker"));
+    let mut fenced = AffectedItems::new("broker");
+    let mut silent = AffectedItems::new("broker");
     for (id, broker) in &facts.brokers {
         match broker {
             Broker::Running { .. } => {}
@@ -172,7 +173,8 @@ fn check_nodes(facts: &Snapshot) -> Check {
 }
 
 fn check_services(facts: &Snapshot) -> Check {
-    let (mut check, mut starting) = (Check::new("services"), Vec::new());
+    let mut check = Check::new("services");
+    let mut starting = Vec::new();
     for ServiceReport {
         name,
         state,
@@ -254,7 +256,8 @@ fn check_configs(facts: &Snapshot) -> Option<Check> {
 
 /// Returns `None` unless a connector in a node's own worker has failed.
 fn check_connectors(facts: &Snapshot) -> Option<Check> {
-    let (mut check, mut failed) = (Check::new("connectors"), AffectedItems::new("connector"));
+    let mut check = Check::new("connectors");
+    let mut failed = AffectedItems::new("connector");
     let running = facts
         .services
         .iter()
@@ -281,7 +284,8 @@ fn check_share_groups(facts: &Snapshot) -> Option<Check> {
         .values()
         .flat_map(|it| &it.blocked_groups)
         .collect();
-    let (mut check, mut groups) = (Check::new(SHARE_GROUPS_CHECK), AffectedItems::new("group"));
+    let mut check = Check::new(SHARE_GROUPS_CHECK);
+    let mut groups = AffectedItems::new("group");
     blocked
         .keys()
         .for_each(|group| groups.add(format_args!("{group}")));
@@ -306,7 +310,8 @@ fn check_quorum(facts: &Snapshot) -> Check {
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };
-    let (mut silent, mut lagging) = (AffectedItems::new("voter"), AffectedItems::new("voter"));
+    let mut silent = AffectedItems::new("voter");
+    let mut lagging = AffectedItems::new("voter");
     let mut are_all_down = true;
     for voter in &leader.log.current_voters {
         let id = voter.replica_id;
@@ -370,7 +375,8 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let [mut offline, mut below, mut under] = ["partition"; 3].map(AffectedItems::new);
     // The brokers with out-of-sync replicas, for each of the three problem categories.
     let mut missing: [BTreeSet<i32>; 3] = Default::default();
-    let (mut total, mut moving) = (0, 0);
+    let mut total = 0;
+    let mut moving = 0;
     for (topic, partition) in facts.partitions() {
         let adding = facts
             .adding
@@ -502,7 +508,8 @@ fn missing_broker_gap(facts: &Snapshot) -> Option<DataGap> {
 fn check_disks(facts: &Snapshot) -> Check {
     let mut check = Check::new("disks");
     let [mut offline, mut stalled, mut full, mut nearly_full] = ["disk"; 4].map(AffectedItems::new);
-    let (mut total, mut fullest) = (0, 0);
+    let mut total = 0;
+    let mut fullest = 0;
     for (id, broker) in &facts.brokers {
         let Broker::Running { disks, .. } = broker else {
             continue;
@@ -557,7 +564,8 @@ fn check_disks(facts: &Snapshot) -> Check {
     );
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
-            let (first, more) = (&of_log[0], of_log.len() - 1);
+            let first = &of_log[0];
+            let more = of_log.len() - 1;
             let more = if more > 0 {
                 format!(", and {} more in this log", pluralize(more, "range"))
             } else {
@@ -631,7 +639,8 @@ fn check_disks(facts: &Snapshot) -> Check {
 /// Returns `None` if the quarantine is empty. Entries are normal, unless their space is needed or
 /// they have committed records that a follower has truncated.
 fn check_quarantine(facts: &Snapshot) -> Option<Check> {
-    let (mut check, mut large) = (Check::new("quarantine"), AffectedItems::new("disk"));
+    let mut check = Check::new("quarantine");
+    let mut large = AffectedItems::new("disk");
     for (id, entries) in &facts.quarantine {
         let Some(Broker::Running { disks, .. }) = facts.brokers.get(id) else {
             continue;
@@ -660,7 +669,8 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
         }
     }
 
-    let (mut names, mut truncated) = (BTreeSet::new(), AffectedItems::new("partition"));
+    let mut names = BTreeSet::new();
+    let mut truncated = AffectedItems::new("partition");
     for entry in facts
         .quarantine
         .values()
@@ -691,10 +701,8 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
         advice,
     );
     let sizes = facts.quarantine.values().flatten().map(|it| it.bytes);
-    let (count, bytes) = (
-        sizes.clone().count(),
-        HumanBytes(sizes.fold(0, u64::saturating_add)),
-    );
+    let count = sizes.clone().count();
+    let bytes = HumanBytes(sizes.fold(0, u64::saturating_add));
     check.summary = format!(
         "{bytes} in {}; see 'ottla cluster quarantine'",
         pluralize(count, "log")

@@ -206,7 +206,8 @@ pub(super) async fn collect_snapshot(
     };
     if is_whole {
         let (found, gap) = hanging::find(&connections, &facts).await;
-        (facts.hanging, facts.unlisted_hanging) = (found, gap);
+        facts.hanging = found;
+        facts.unlisted_hanging = gap;
         // Markers cannot be written while a broker is down, which is reported already.
         if facts.brokers.keys().all(|&id| facts.is_responding(id)) {
             facts.incomplete = incomplete::find(&connections, limit).await;
@@ -366,7 +367,8 @@ impl BrokerProbes {
     async fn add(&mut self, routes: &[(i32, BrokerConnector)]) {
         let mut tasks = JoinSet::new();
         for (id, route) in routes {
-            let (id, route) = (*id, route.clone());
+            let id = *id;
+            let route = route.clone();
             tasks.spawn(async move { (id, route.probe().await) });
         }
         for (id, outcome) in tasks.join_all().await {

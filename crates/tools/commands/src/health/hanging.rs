@@ -142,7 +142,8 @@ async fn open_transactions(
     connections: &BTreeMap<i32, Connection>,
     by_leader: BTreeMap<i32, Vec<(&str, i32)>>,
 ) -> (BTreeSet<OpenTxn>, Option<DataGap>) {
-    let (mut found, mut gap) = (BTreeSet::new(), None);
+    let mut found = BTreeSet::new();
+    let mut gap = None;
     let mut tasks = JoinSet::new();
     for (leader, partitions) in by_leader {
         let Some(connection) = connections.get(&leader) else {
@@ -177,7 +178,8 @@ async fn query_leader(
     leader: i32,
     requests: Vec<DescribeProducersRequest>,
 ) -> (Vec<OpenTxn>, Option<DataGap>) {
-    let (mut found, mut gap) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut gap = None;
     for mut request in requests {
         if let Err(gap) = retain_unstable(&connection, &mut request.topics).await {
             return (found, Some(gap));

@@ -39,7 +39,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         is_general || !is_internal(topic)
     });
     if is_default_too_high(facts) && check.findings.iter().any(|it| it.kind == "minIsrTooHigh") {
-        (internal.applies, internal.summary) = (false, "see redundancy".to_owned());
+        internal.applies = false;
+        internal.summary = "see redundancy".to_owned();
     }
     check.summary = "any one node can fail".to_owned();
     let mut nodes: BTreeSet<i32> = facts.brokers.keys().copied().collect_set();

@@ -277,7 +277,8 @@ impl Check {
         state: &str,
         advice: &str,
     ) {
-        let (count, shown) = (topics.len(), topics.len().min(MAX_ITEMS));
+        let count = topics.len();
+        let shown = topics.len().min(MAX_ITEMS);
         if count > 0 {
             let more = if count > shown {
                 format!(" and {} more", count - shown)
@@ -326,7 +327,8 @@ impl Check {
 
 impl Finding {
     fn new(severity: Status, kind: &'static str, message: String, advice: &str) -> Finding {
-        let (advice, items) = (advice.to_owned(), AffectedItems::new(""));
+        let advice = advice.to_owned();
+        let items = AffectedItems::new("");
         Finding {
             severity,
             kind,

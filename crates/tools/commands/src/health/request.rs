@@ -66,10 +66,8 @@ pub(super) async fn topic_configs(
         configuration_keys: Some(keys.iter().map(|key| (*key).to_owned()).collect()),
         ..Default::default()
     };
-    let (mut values, right) = (
-        Vec::new(),
-        format!("DescribeConfigs on some topics, to read {}", keys[0]),
-    );
+    let mut values = Vec::new();
+    let right = format!("DescribeConfigs on some topics, to read {}", keys[0]);
     for batch in names.chunks(MAX_ITEMS_PER_REQUEST) {
         let request = DescribeConfigsRequest {
             resources: batch.iter().map(resource).collect(),

@@ -65,8 +65,8 @@ fn voter(
     fetched_ago_ms: i64,
     caught_up_ago_ms: i64,
 ) -> ReplicaState {
-    let (last_fetch_timestamp, last_caught_up_timestamp) =
-        (NOW_MS - fetched_ago_ms, NOW_MS - caught_up_ago_ms);
+    let last_fetch_timestamp = NOW_MS - fetched_ago_ms;
+    let last_caught_up_timestamp = NOW_MS - caught_up_ago_ms;
     ReplicaState {
         replica_id,
         log_end_offset,

@@ -35,7 +35,8 @@ pub(super) async fn find(
         .iter()
         .map(|topic| topic.name.as_str())
         .collect();
-    let (mut by_leader, mut gap) = (BTreeMap::<i32, Vec<Upload>>::new(), None);
+    let mut by_leader = BTreeMap::<i32, Vec<Upload>>::new();
+    let mut gap = None;
     for (topic, configs) in facts
         .topics
         .iter()
@@ -54,10 +55,8 @@ pub(super) async fn find(
             continue;
         }
         for it in &topic.partitions {
-            let (partition, leader) = (
-                TopicPartition::new(topic.name.as_str(), it.partition_index),
-                it.leader_id,
-            );
+            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
+            let leader = it.leader_id;
             let local_bytes = sizes
                 .get(&leader)
                 .and_then(|sizes| sizes.get(&partition))
@@ -76,7 +75,8 @@ pub(super) async fn find(
             });
         }
     }
-    let (mut tasks, mut uploads) = (JoinSet::new(), Vec::new());
+    let mut tasks = JoinSet::new();
+    let mut uploads = Vec::new();
     for (leader, led) in by_leader {
         match connections.get(&leader) {
             Some(connection) => _ = tasks.spawn(query_leader(connection.clone(), led)),

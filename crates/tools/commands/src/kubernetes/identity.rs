@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn a_cluster_that_has_run_keeps_its_id_and_security() {
-        let (plain, mut secured) = (release(1, false), release(1, false));
+        let plain = release(1, false);
+        let mut secured = release(1, false);
         secured.is_secure = true;
         let mut secret = missing("c");
         fill_cluster_secret(&mut secret, &secured, false).expect("filled");
@@ -185,11 +186,13 @@ mod tests {
             hosts: vec!["kafka-0.default.svc".to_owned(), "10.0.0.1".to_owned()],
             days: 1,
         };
-        let (mut ca, mut first) = (missing("ca"), missing("tls"));
+        let mut ca = missing("ca");
+        let mut first = missing("tls");
         renew_certificate(&mut ca, &mut first, &tls).expect("issued");
         assert_ne!(first.get("tls.key"), ca.get("tls.key"));
 
-        let (mut ca, mut second) = (stored(&ca), stored(&first));
+        let mut ca = stored(&ca);
+        let mut second = stored(&first);
         renew_certificate(&mut ca, &mut second, &tls).expect("renewed");
         assert!(!ca.is_changed);
         assert_eq!(second.get("ca.crt"), ca.get("tls.crt"));

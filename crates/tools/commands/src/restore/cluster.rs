@@ -34,7 +34,8 @@ pub(super) async fn run(
     store: &Store,
     target: &Target,
 ) -> anyhow::Result<Exit> {
-    let (is_dry, is_copy) = (options.has("dry-run"), options.has("read-only"));
+    let is_dry = options.has("dry-run");
+    let is_copy = options.has("read-only");
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
     let found = match install::detect_restore_state(&dirs) {
         Err(error) if is_dry => {
@@ -180,14 +181,13 @@ async fn check(
     for node in &target.nodes {
         plan.check_is_current(store, node.id).await?;
     }
-    let (old, brokers) = (
-        &plan.old_cluster_id,
-        plan.brokers
-            .iter()
-            .map(i32::to_string)
-            .collect::<Vec<_>>()
-            .join(","),
-    );
+    let old = &plan.old_cluster_id;
+    let brokers = plan
+        .brokers
+        .iter()
+        .map(i32::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
     let retention = if plan.keeps_expired {
         ""
     } else {
@@ -272,7 +272,8 @@ fn check_retention(options: &Options, plan: &RestorePlan, target: &Target) -> an
 }
 
 fn confirmation_prompt(plan: &RestorePlan) -> String {
-    let (old, time) = (&plan.old_cluster_id, utc_text(plan.metadata.time_ms));
+    let old = &plan.old_cluster_id;
+    let time = utc_text(plan.metadata.time_ms);
     let owner = plan.old_owner.as_ref().unwrap_or(old);
     let without = match plan.unknown_topics.len() {
         0 => String::new(),
@@ -319,14 +320,13 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
         .value("from")?
         .filter(|_| target.needs_remote_flag());
     if target.is_part {
-        let (id, brokers) = (
-            &plan.cluster_id,
-            plan.brokers
-                .iter()
-                .map(i32::to_string)
-                .collect::<Vec<_>>()
-                .join(","),
-        );
+        let id = &plan.cluster_id;
+        let brokers = plan
+            .brokers
+            .iter()
+            .map(i32::to_string)
+            .collect::<Vec<_>>()
+            .join(",");
         let flag = bucket
             .map(|url| format!(", this one with --remote {}", shell_word(url)))
             .unwrap_or_default();

@@ -43,7 +43,8 @@ impl Target {
             .enumerate()
             .try_for_each(|(at, name)| options.conflict(name, &QUORUM_FLAGS[at + 1..]))?;
         let brokers = options.value("brokers")?.map(broker_ids).transpose()?;
-        let (data, count) = (options.value("data")?, options.parsed::<i32>("nodes")?);
+        let data = options.value("data")?;
+        let count = options.parsed::<i32>("nodes")?;
         let property = |names: [&str; 2]| {
             names
                 .iter()

@@ -187,11 +187,10 @@ impl<'a> Report<'a> {
         } else {
             "Restored"
         };
-        let (partitions, groups) = (
-            pluralize(self.partitions.len(), "partition"),
-            pluralize(self.groups.len(), "group"),
-        );
-        let (cluster, time) = (printable(self.old_cluster_id), utc_text(self.time_ms));
+        let partitions = pluralize(self.partitions.len(), "partition");
+        let groups = pluralize(self.groups.len(), "group");
+        let cluster = printable(self.old_cluster_id);
+        let time = utc_text(self.time_ms);
         writeln!(
             session.out,
             "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}."
@@ -277,10 +276,8 @@ fn format_unknown_topic(topic: &UnknownTopic) -> String {
         "backup" => "compacted records",
         _ => "no records",
     };
-    let (name, partitions) = (
-        topic.name.as_deref().unwrap_or("name unknown"),
-        pluralize(topic.partitions as usize, "partition"),
-    );
+    let name = topic.name.as_deref().unwrap_or("name unknown");
+    let partitions = pluralize(topic.partitions as usize, "partition");
     format!(
         "{} ({name}): the bucket has {content} of {partitions}",
         topic.id

@@ -218,14 +218,13 @@ async fn build_leader_logs(
     plan: &TopicPlan,
     new: &NewTopic,
 ) -> anyhow::Result<CommitRestoreRequest> {
-    let (topic_id, leader_epoch) = (
-        topic.id,
-        plan.partitions
-            .iter()
-            .map(|partition| partition.leader_epoch)
-            .max()
-            .unwrap_or_default(),
-    );
+    let topic_id = topic.id;
+    let leader_epoch = plan
+        .partitions
+        .iter()
+        .map(|partition| partition.leader_epoch)
+        .max()
+        .unwrap_or_default();
     let mut waiting: BTreeMap<i32, PrepareLogsRequest> = BTreeMap::new();
     for (partition, replicas) in plan
         .partitions

@@ -26,10 +26,8 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         ],
     )?;
     options.conflict("against", &schema_registry::FLAGS)?;
-    let (level, names) = (
-        options::level(options)?.unwrap_or_default(),
-        options.values("against"),
-    );
+    let level = options::level(options)?.unwrap_or_default();
+    let names = options.values("against");
     if names.len() > 1 && !level.is_transitive() {
         return Err(Usage(format!(
             "{} compares with one file; give one --against, or a transitive --level",
@@ -56,7 +54,8 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         name: path,
         schema: &*new_side.schema.parsed,
     };
-    let (mut found, mut warnings) = (Vec::new(), Warnings::from_schema(new));
+    let mut found = Vec::new();
+    let mut warnings = Warnings::from_schema(new);
     for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(
             options,

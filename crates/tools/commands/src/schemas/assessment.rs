@@ -120,10 +120,8 @@ impl Candidate<'_> {
             result.breaks =
                 compare(registry, subject, versions, new, (own_level, policy), false).await?;
             for (import, parsed) in missing {
-                let (versions, rules) = (
-                    version_numbers(registry, &import, false).await?,
-                    fetch_level_and_policy(registry, &import).await?,
-                );
+                let versions = version_numbers(registry, &import, false).await?;
+                let rules = fetch_level_and_policy(registry, &import).await?;
                 let new = NamedSchema {
                     name: &format!("the new {import}"),
                     schema: &*parsed,
@@ -196,7 +194,8 @@ impl Candidate<'_> {
                         .await?,
                 )
                 .await?;
-            let (name, schema) = (format!("version {number}"), stored.parse()?);
+            let name = format!("version {number}");
+            let schema = stored.parse()?;
             let old = NamedSchema {
                 name: &name,
                 schema: &*schema,

@@ -49,7 +49,8 @@ pub(super) fn find_breaks(
         if !is_protected {
             continue;
         }
-        let (read, written) = (reader.schema.schema_type(), writer.schema.schema_type());
+        let read = reader.schema.schema_type();
+        let written = writer.schema.schema_type();
         let causes = if read == written {
             reader.schema.incompatibilities(writer.schema, policy)?
         } else {
@@ -109,7 +110,8 @@ pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
 
 pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Result<()> {
     for broken in breaks {
-        let (reader, writer) = (printable(&broken.reader), printable(&broken.writer));
+        let reader = printable(&broken.reader);
+        let writer = printable(&broken.writer);
         writeln!(
             session.out,
             "Consumers that use {reader} cannot read records written with {writer}:"

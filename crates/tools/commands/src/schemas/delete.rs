@@ -32,7 +32,8 @@ pub(super) async fn run(
     subject: &str,
     version: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    let (permanent, is_dry) = (options.has("permanent"), options.has("dry-run"));
+    let permanent = options.has("permanent");
+    let is_dry = options.has("dry-run");
     let version = version.map(options::version).transpose()?;
     let chosen = select_versions(registry, subject, version, permanent).await?;
     let mut doomed = Vec::new();
@@ -186,10 +187,8 @@ async fn inspect_version(
 ) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
-    let (id, own) = (
-        schema.id,
-        schema.subject.unwrap_or_else(|| subject.to_owned()),
-    );
+    let id = schema.id;
+    let own = schema.subject.unwrap_or_else(|| subject.to_owned());
     for referrer in
         ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default()
     {
@@ -226,7 +225,8 @@ async fn inspect_version(
 }
 
 fn describe_effect(version: &VersionToDelete, permanent: bool) -> String {
-    let (number, id) = (version.number, or_dash(&version.id));
+    let number = version.number;
+    let id = or_dash(&version.id);
     match &version.kept_by {
         _ if !permanent => format!("version {number}: records with the id {id} stay readable"),
         Some(other) => format!(

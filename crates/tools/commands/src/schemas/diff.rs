@@ -58,10 +58,8 @@ pub(super) async fn run(
             }
         },
     };
-    let (old, new) = (
-        load_input(session, options, registry, subject, &old).await?,
-        load_input(session, options, registry, subject, &new).await?,
-    );
+    let old = load_input(session, options, registry, subject, &old).await?;
+    let new = load_input(session, options, registry, subject, &new).await?;
     let diff = unified_diff(&old, &new);
     let mut found = Vec::new();
     if session.format() != Format::Plain {

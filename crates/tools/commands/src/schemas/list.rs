@@ -29,7 +29,8 @@ pub(super) async fn run(
     registry: &Registry,
     subject: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    let (deleted, prefix) = (options.has("deleted"), options.value("prefix")?);
+    let deleted = options.has("deleted");
+    let prefix = options.value("prefix")?;
     let rows: Vec<Row> = match subject {
         Some(_) if prefix.is_some() => {
             return Err(Usage::new("specify a subject or --prefix, not both").into());
@@ -99,7 +100,9 @@ pub(super) async fn run(
 
 /// Fetches each row's summary, skipping versions that were deleted concurrently.
 async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
-    let (mut rows, mut asked, mut entries) = (rows.into_iter(), VecDeque::new(), Vec::new());
+    let mut rows = rows.into_iter();
+    let mut asked = VecDeque::new();
+    let mut entries = Vec::new();
     loop {
         asked.extend(
             rows.by_ref()

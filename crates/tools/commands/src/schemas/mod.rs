@@ -104,7 +104,8 @@ async fn run_action(
     action: &str,
     operands: &[&str],
 ) -> anyhow::Result<Exit> {
-    let (first, second) = (operands.first().copied(), operands.get(1).copied());
+    let first = operands.first().copied();
+    let second = operands.get(1).copied();
     // The number of operands was already validated.
     match action {
         "show" => show::run(session, options, registry, first, second).await,

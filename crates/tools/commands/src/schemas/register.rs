@@ -23,10 +23,8 @@ pub(super) async fn run(
     path: &str,
 ) -> anyhow::Result<Exit> {
     options.require("subject")?;
-    let (subject, is_dry) = (
-        options.value("subject")?.unwrap_or_default(),
-        options.has("dry-run"),
-    );
+    let subject = options.value("subject")?.unwrap_or_default();
+    let is_dry = options.has("dry-run");
     let (schema, saved) = file::load(session, options, registry, subject, path).await?;
     saved
         .check_no_rules()
@@ -55,11 +53,11 @@ pub(super) async fn run(
             .map(|assessment| (versions.is_empty(), assessment)),
         Err(error) => Err(error.into()),
     };
-    let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
-    let (mut warnings, may_go_unchecked) = (
-        Warnings::from_schema(new),
-        !is_dry && !options.has("strict"),
-    );
+    let mut is_new_subject = false;
+    let mut exists = false;
+    let mut imports = Vec::new();
+    let mut warnings = Warnings::from_schema(new);
+    let may_go_unchecked = !is_dry && !options.has("strict");
     match assessed {
         // The user may have permission to register schemas but not to read them.
         Err(error)
@@ -95,8 +93,9 @@ pub(super) async fn run(
                 }
                 CheckResult::Compatible | CheckResult::Unconfirmed | CheckResult::Incompatible => {}
             }
-            (is_new_subject, imports, warnings) =
-                (is_new, assessment.new_imports, assessment.warnings);
+            is_new_subject = is_new;
+            imports = assessment.new_imports;
+            warnings = assessment.warnings;
         }
     }
     if session.format() != Format::Json {
@@ -165,7 +164,8 @@ pub(super) async fn run(
             ""
         }
     );
-    let (version, id) = (or_dash(&version), or_dash(&id));
+    let version = or_dash(&version);
+    let id = or_dash(&id);
     let sentence = if exists {
         format!("{path} is version {version} of {target} already, with the id {id}.")
     } else if is_dry {

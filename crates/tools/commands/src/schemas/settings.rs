@@ -73,10 +73,8 @@ pub(super) async fn mode(
     subject: Option<&str>,
 ) -> anyhow::Result<Exit> {
     check_flags(options, subject, "set")?;
-    let (new, force) = (
-        options.value("set")?.map(str::to_ascii_uppercase),
-        options.has("force"),
-    );
+    let new = options.value("set")?.map(str::to_ascii_uppercase);
+    let force = options.has("force");
     let imports = new.as_deref() == Some("IMPORT");
     if force && !imports {
         return Err(Usage::new("--force works only with --set IMPORT").into());

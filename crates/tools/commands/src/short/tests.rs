@@ -13,7 +13,8 @@ fn words(line: &str) -> Vec<String> {
 
 /// Translates the arguments after `ottla` to the tool's flags, or `None` for a Kafka-style line.
 fn flags(line: &[String]) -> Result<Option<Vec<String>>, Usage> {
-    let (shorts, words) = (find_by_noun(&line[0]), &line[1..]);
+    let shorts = find_by_noun(&line[0]);
+    let words = &line[1..];
     let CommandStyle::Short(short, has_verb) = form::classify(&shorts, words, false)? else {
         return Ok(None);
     };

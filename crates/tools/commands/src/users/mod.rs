@@ -241,10 +241,8 @@ async fn set_password(
     )?;
     let mechanism = credentials.last().map_or(Mechanism::ScramSha512, |it| it.0);
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
-    let (path, content) = (
-        options.value("file")?,
-        client_file::to_text(options, &properties),
-    );
+    let path = options.value("file")?;
+    let content = client_file::to_text(options, &properties);
     // Write the file first, so that a wrong path cannot lose a generated password.
     let staged = path
         .map(|path| {

@@ -101,7 +101,8 @@ mod tests {
             commit_timestamp: 5,
             ..Default::default()
         };
-        let (key, value) = (versioned(1, 0, &key), versioned(3, 3, &value));
+        let key = versioned(1, 0, &key);
+        let value = versioned(3, 3, &value);
         let mut out = Vec::new();
         Kind::Offsets
             .write(0, Some(&key), Some(&value), b"", &mut out)

@@ -106,7 +106,8 @@ impl LatestPerKey {
         records.sort_unstable_by(|a, b| {
             (&a.key, &a.topic, newest_first(a)).cmp(&(&b.key, &b.topic, newest_first(b)))
         });
-        let (mut has_several_values, mut has_missed_tombstone) = (false, false);
+        let mut has_several_values = false;
+        let mut has_missed_tombstone = false;
         records.dedup_by(|older, kept| {
             let is_same_key = older.key == kept.key && older.topic == kept.topic;
             if is_same_key && older.value.is_some() {

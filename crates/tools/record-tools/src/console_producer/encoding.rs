@@ -162,7 +162,8 @@ impl<'a> RecordEncoder<'a> {
             };
 
             new.publication = PublishMode::LookUp;
-            let (registry, subject) = (registry(self.schemas)?, &new.subject);
+            let registry = registry(self.schemas)?;
+            let subject = &new.subject;
             let lookup =
                 new.schema
                     .publish(registry, subject, new.publication, self.schemas.normalize);

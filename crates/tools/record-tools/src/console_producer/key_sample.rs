@@ -89,9 +89,11 @@ impl KeySample {
         };
         let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
 
-        let (mut oldest, mut newest) = (Vec::new(), Vec::new());
+        let mut oldest = Vec::new();
+        let mut newest = Vec::new();
         for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
-            let (start, end) = (start?.offset, end?.offset);
+            let start = start?.offset;
+            let end = end?.offset;
             if start >= end || oldest.len() == MAX_PARTITIONS {
                 continue;
             }

@@ -315,7 +315,8 @@ mod tests {
             (&[KEY, HEADERS], "x", "ignore.error=true"),
             (&[KEY, HEADERS], "h\tk\tv", "ignore.error=true"),
         ] {
-            let (reader, line) = (reader(properties).unwrap(), line.as_bytes());
+            let reader = reader(properties).unwrap();
+            let line = line.as_bytes();
             let failure = reader.parse(line, 1, &mut Vec::new()).unwrap_err();
             let explained = reader.explain(failure, line, 1);
             assert!(format!("{explained:?}").contains(advice), "{explained:?}");

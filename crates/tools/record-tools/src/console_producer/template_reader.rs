@@ -70,7 +70,8 @@ impl TemplateReader {
                         until: None,
                     }) = reader.steps.last()
                     {
-                        let (before, after) = (before.token(), field.token());
+                        let before = before.token();
+                        let after = field.token();
                         return Err(mistake(format!(
                             "{before}{after} needs a separator after {before}"
                         )));
@@ -225,10 +226,8 @@ mod tests {
             .iter()
             .map(|it| format!("{}={}", text(Some(&it.key)), text(it.value.as_deref())))
             .collect();
-        let (partition, timestamp) = (
-            number(record.partition.map(i64::from)),
-            number(record.timestamp),
-        );
+        let partition = number(record.partition.map(i64::from));
+        let timestamp = number(record.timestamp);
         Ok([
             record.topic,
             &partition,

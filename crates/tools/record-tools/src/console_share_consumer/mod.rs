@@ -210,10 +210,8 @@ impl ReadLoop<'_> {
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
-                    let (group, topic) = (
-                        shell_word(&self.request.group),
-                        shell_word(&self.request.topic),
-                    );
+                    let group = shell_word(&self.request.group);
+                    let topic = shell_word(&self.request.topic);
                     session.warn(format_args!(
                         "nothing to read yet; a new share group starts at the end of a topic: to \
                          read existing records, stop this consumer and run 'kafka-share-groups \

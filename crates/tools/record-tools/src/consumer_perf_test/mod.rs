@@ -162,7 +162,8 @@ async fn run_benchmark(
         exit = signals.next() => return Ok(exit),
     };
     let _printing = session.report_lost_brokers(consumer.cluster());
-    let (started, started_at) = (Instant::now(), Zoned::now());
+    let started = Instant::now();
+    let started_at = Zoned::now();
     let joining = RebalanceTimer {
         assigned: HashSet::new(),
         since: started,
@@ -188,7 +189,8 @@ async fn run_benchmark(
         outcome = reading.run(session, progress.as_ref()) => outcome.map(|()| None),
         exit = signals.next() => Ok(Some(exit)),
     };
-    let (elapsed, count) = (started.elapsed(), reading.count);
+    let elapsed = started.elapsed();
+    let count = reading.count;
     if let Some(bar) = progress {
         bar.finish_and_clear();
     }
@@ -298,7 +300,9 @@ impl ConsumeLoop<'_> {
         progress: Option<&ProgressBar>,
     ) -> anyhow::Result<()> {
         let began = Instant::now();
-        let (mut reported, mut last_read, mut shown) = (began, began, began);
+        let mut reported = began;
+        let mut last_read = began;
+        let mut shown = began;
         let mut before = Count::default();
         while self.count.records < self.request.limits.records
             && last_read.elapsed() <= self.request.limits.timeout
@@ -330,7 +334,8 @@ impl ConsumeLoop<'_> {
                         None => self.window(session, &period)?,
                     }
                 }
-                (reported, before) = (now, self.count);
+                reported = now;
+                before = self.count;
             }
             if let Some(bar) = progress
                 && now - shown >= REDRAW_INTERVAL

@@ -260,7 +260,8 @@ impl Dump<'_> {
         for inner in message.messages().map_err(unreadable)? {
             let inner = inner.map_err(unreadable)?;
             self.check_consecutive_offset(inner.offset, last_offset);
-            let (key, value) = (inner.key.clone(), inner.value.clone());
+            let key = inner.key.clone();
+            let value = inner.value.clone();
             let record = Record {
                 offset: inner.offset,
                 timestamp: inner.timestamp,

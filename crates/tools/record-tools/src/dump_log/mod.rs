@@ -373,7 +373,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             is_bad,
         };
         dump.dump()?;
-        (problems, is_bad) = (dump.problems, dump.is_bad);
+        problems = dump.problems;
+        is_bad = dump.is_bad;
     }
     session.out.flush()?;
     for (heading, lines) in problems {

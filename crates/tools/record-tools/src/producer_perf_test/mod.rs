@@ -216,10 +216,8 @@ async fn start(
     // In Kafka's tool each record waits for its topic separately.
     if !session.compat() {
         let topic = &request.topic;
-        let (message, notice) = (
-            format!("Looking for topic '{topic}'"),
-            format!("topic '{topic}' does not exist yet"),
-        );
+        let message = format!("Looking for topic '{topic}'");
+        let notice = format!("topic '{topic}' does not exist yet");
         retry_notices::ignore(RetryKind::MissingTopic);
         let found = session
             .with_notice(&message, &notice, producer.partitions_for(topic))

@@ -111,10 +111,8 @@ impl Report {
     pub(super) fn delivered(&mut self, now: Instant, tags: &mut dyn Iterator<Item = u64>) {
         let now_us = now.duration_since(self.started).as_micros() as u64;
         for tag in tags.map(RecordTag) {
-            let (bytes, latency_us) = (
-                self.sizes.get(tag.size()).copied().unwrap_or_default(),
-                tag.latency_us(now_us),
-            );
+            let bytes = self.sizes.get(tag.size()).copied().unwrap_or_default();
+            let latency_us = tag.latency_us(now_us);
             self.total.record(bytes, latency_us);
             match &mut self.steady {
                 Some(steady) if tag.is_steady() => {
@@ -134,7 +132,9 @@ impl Report {
     }
 
     fn new_window(&mut self, now: Instant) {
-        (self.window.since, self.window.records, self.window.bytes) = (now, 0, 0);
+        self.window.since = now;
+        self.window.records = 0;
+        self.window.bytes = 0;
         self.window.latencies.clear();
     }
 
@@ -222,7 +222,8 @@ impl Summary<'_> {
             records, latencies, ..
         } = self.tally;
         let (per_second, mib) = self.rates();
-        let (mean, max) = (latencies.mean_ms(), latencies.max_ms());
+        let mean = latencies.mean_ms();
+        let max = latencies.max_ms();
         if let SummaryKind::Window { .. } = self.kind {
             return format!(
                 "{records} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max \

@@ -208,7 +208,8 @@ fn undefined_name_message(text: &str, name: &str, kind: &Undefined) -> String {
             join_names(VARIABLES, "and")
         ),
         Undefined::Filter(count) => {
-            let (definitions, functions) = (library::definitions(), library::functions());
+            let definitions = library::definitions();
+            let functions = library::functions();
             let known = definitions
                 .iter()
                 .map(|definition| definition.name)

@@ -124,7 +124,8 @@ fn string_literal(term: &JqTerm<'_>) -> Option<String> {
 }
 
 pub(super) fn all_terms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
-    let (mut all, mut done) = (vec![term], 0);
+    let mut all = vec![term];
+    let mut done = 0;
     while let Some(next) = all.get(done).copied() {
         all.extend(subterms(next));
         done += 1;

@@ -51,7 +51,8 @@ impl<'de> Visitor<'de> for FieldFilter<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Option<Val>, A::Error> {
-        let (mut object, mut is_too_deep) = (Map::default(), false);
+        let mut object = Map::default();
+        let mut is_too_deep = false;
         while let Some(name) = members.next_key::<&str>()? {
             if !self.0.iter().any(|field| field == name) {
                 members.next_value::<IgnoredAny>()?;
@@ -74,16 +75,19 @@ fn parse_value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
     let token = tokens.next()?;
     Some(match token.as_bytes()[0] {
         b'[' => {
-            let (mut items, levels) = (Vec::new(), levels.checked_sub(1)?);
+            let mut items = Vec::new();
+            let levels = levels.checked_sub(1)?;
             while has_more(tokens)? {
                 items.push(parse_value(tokens, levels)?);
             }
             Val::Arr(Rc::new(items))
         }
         b'{' => {
-            let (mut members, levels) = (Map::default(), levels.checked_sub(1)?);
+            let mut members = Map::default();
+            let levels = levels.checked_sub(1)?;
             while has_more(tokens)? {
-                let (name, _colon) = (tokens.next()?, tokens.next()?);
+                let name = tokens.next()?;
+                let _colon = tokens.next()?;
                 members.insert(string(&unquoted(name)), parse_value(tokens, levels)?);
             }
             Val::obj(members)

@@ -39,8 +39,10 @@ pub(super) enum RegexOutput {
 
 /// Runs a regex on the input. The pattern and flags are the call's arguments.
 pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) -> ValR<Value> {
-    let (flags, expression) = (context.pop_var(), context.pop_var());
-    let (flags, text) = (text_of(&flags)?, text_of(&input)?);
+    let flags = context.pop_var();
+    let expression = context.pop_var();
+    let flags = text_of(&flags)?;
+    let text = text_of(&input)?;
     let regex = get_or_compile(&text_of(&expression)?, &flags)?;
     let skips_empty = flags.contains('n');
     if wanted == RegexOutput::Test {
@@ -52,7 +54,9 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
     let matches = regex
         .captures_iter(&text)
         .filter(|captures| !(skips_empty && captures[0].is_empty()));
-    let (mut parts, mut done, mut characters) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut done = 0;
+    let mut characters = 0;
     for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
         let Some(whole) = captures.get(0) else {
             continue;

@@ -233,7 +233,8 @@ impl ValT for Value {
         opt: Opt,
         f: impl Fn(Value) -> I,
     ) -> ValX<'a, Value> {
-        let (mut changed, index) = (self.into_mutable(), index.clone().into_member());
+        let mut changed = self.into_mutable();
+        let index = index.clone().into_member();
         // Preserve key order on deletion, since jaq would swap in the last member.
         if let Val::Obj(members) = &mut changed
             && let Some(at) = members.get_index_of(&index)

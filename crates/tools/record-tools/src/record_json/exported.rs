@@ -170,9 +170,8 @@ fn is_special(byte: u8) -> bool {
 
 /// Counts the bytes before the first special one, testing all eight at once.
 fn plain_prefix(word: [u8; 8]) -> usize {
-    let (word, each) = (u64::from_le_bytes(word), |byte| {
-        u64::from_le_bytes([byte; 8])
-    });
+    let word = u64::from_le_bytes(word);
+    let each = |byte| u64::from_le_bytes([byte; 8]);
     // Sets the top bit of the first byte below `limit`, and of no earlier byte.
     let below = |word: u64, limit| word.wrapping_sub(each(limit)) & !word & each(0x80);
     (below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1) | below(word, b' '))

@@ -79,7 +79,8 @@ impl ArchiveScan {
     pub(super) fn from_reader(
         file: &mut dyn Read,
     ) -> io::Result<(ArchiveScan, Result<Description, ArchiveError>)> {
-        let (mut scan, mut magic) = (ArchiveScan::default(), Vec::new());
+        let mut scan = ArchiveScan::default();
+        let mut magic = Vec::new();
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
         if magic != MAGIC {
             return Ok((
@@ -127,7 +128,8 @@ impl ArchiveScan {
     pub(super) fn add_records(&mut self, content: &[u8], position: u64) -> Option<()> {
         let (partition, rest) = content.split_first_chunk()?;
         let (next, batches) = rest.split_first_chunk()?;
-        let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(*next));
+        let partition = i32::from_be_bytes(*partition);
+        let next = i64::from_be_bytes(*next);
         // A partition's first frame has no batches and only records its start offset.
         let mut extent = self
             .partitions
@@ -178,10 +180,8 @@ impl ArchiveScan {
     /// Indexes a gap frame, which marks deleted offsets. Returns `None` if it is invalid.
     fn add_gap(&mut self, content: &[u8], position: u64) -> Option<()> {
         let (partition, next) = content.split_first_chunk()?;
-        let (partition, next) = (
-            i32::from_be_bytes(*partition),
-            i64::from_be_bytes(next.try_into().ok()?),
-        );
+        let partition = i32::from_be_bytes(*partition);
+        let next = i64::from_be_bytes(next.try_into().ok()?);
         let extent = self
             .partitions
             .get_mut(&partition)
@@ -276,7 +276,8 @@ impl Archive {
         &mut self,
         unread: &mut [Range<i64>],
     ) -> anyhow::Result<Vec<PartitionChunk>> {
-        let (mut pieces, mut size) = (BTreeMap::<i32, PartitionChunk>::new(), 0);
+        let mut pieces = BTreeMap::<i32, PartitionChunk>::new();
+        let mut size = 0;
         while let Some(&Entry {
             partition,
             next,
@@ -294,7 +295,8 @@ impl Archive {
             else {
                 continue;
             };
-            let (path, start) = (self.path.display(), position);
+            let path = self.path.display();
+            let start = position;
             let found = self
                 .file
                 .seek(SeekFrom::Start(position))
@@ -322,7 +324,8 @@ impl Archive {
                 .or_insert_with(|| PartitionChunk::empty(partition, next));
             piece.lost.extend(is_gap.then_some(unread.start..next));
             piece.batches.extend(selected.batches);
-            (piece.next, unread.start) = (next, next);
+            piece.next = next;
+            unread.start = next;
         }
         Ok(pieces.into_values().collect())
     }

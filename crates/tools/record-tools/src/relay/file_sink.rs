@@ -223,7 +223,8 @@ impl FileSink {
 
     /// Writes one round of batches. Returns the number of records and bytes.
     pub(super) fn write(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<(u64, u64)> {
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for PartitionChunk {
             partition,
             batches,

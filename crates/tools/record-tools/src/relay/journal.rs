@@ -211,7 +211,8 @@ impl Journal {
         };
         let mut file = BufReader::new(&self.file);
         file.rewind().with_context(unreadable)?;
-        (self.length, self.lanes) = (0, BTreeMap::new());
+        self.length = 0;
+        self.lanes = BTreeMap::new();
         loop {
             match frames::read(&mut file, &mut self.length).with_context(unreadable)? {
                 FrameRead::Frame(METADATA_FRAME, content) => {
@@ -399,7 +400,10 @@ fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
                 .fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)),
         )
     };
-    let (kind, partition, skip, count) = (number()?, number()?, number()?, number()?);
+    let kind = number()?;
+    let partition = number()?;
+    let skip = number()?;
+    let count = number()?;
     let step = match kind {
         0 => JournalStep::Send { skip, count },
         1 => JournalStep::Arrive { skip, count },

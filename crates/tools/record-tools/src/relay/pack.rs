@@ -116,7 +116,8 @@ impl PackedBatches {
         };
         let batch = open.finish_vec()?;
         if batch.len() > max_batch_bytes {
-            let (offset, size) = (self.end() - 1, batch.len());
+            let offset = self.end() - 1;
+            let size = batch.len();
             let text = format!(
                 "the record at offset {offset} of partition {partition} needs {size} bytes, but \
                  the target's limit is {max_batch_bytes}"

@@ -62,7 +62,8 @@ pub(super) fn select_committed(
             batch => batch?,
         };
         batch.verify_crc()?;
-        let (header, whole) = (batch.header(), bytes.slice(at..at + batch.bytes().len()));
+        let header = batch.header();
+        let whole = bytes.slice(at..at + batch.bytes().len());
         at += whole.len();
         while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset())
         {

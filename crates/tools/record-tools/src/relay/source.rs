@@ -30,7 +30,8 @@ pub struct Source {
 }
 
 pub fn deleted_offsets_error(partition: i32, offsets: &Range<i64>) -> Failure {
-    let (first, last) = (offsets.start, offsets.end - 1);
+    let first = offsets.start;
+    let last = offsets.end - 1;
     Failure::new(format!(
         "the source no longer has offsets {first} to {last} of partition {partition}, which were \
          not copied yet"
@@ -127,7 +128,8 @@ impl Source {
         let Some(&(first, offset)) = wanted.first() else {
             return Ok(Vec::new());
         };
-        let (mut pieces, mut starts) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut starts = Vec::new();
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
             let partition = data.partition_index;
             let unread = self

@@ -17,13 +17,17 @@ const SAMPLE: &[u8] = include_bytes!("../../../../../tests/released/copy/version
 
 /// A random log, its aborted transactions and its committed records.
 fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
-    let (mut batches, mut aborted, mut committed, mut offset) =
-        (Vec::new(), Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut aborted = Vec::new();
+    let mut committed = Vec::new();
+    let mut offset = 0;
     for _ in 0..random.below(12) {
         let mut builder =
             BatchBuilder::new([Compression::None, Compression::Lz4][random.below(2) as usize])
                 .base_offset(offset);
-        let (kind, first, has_gaps) = (random.below(6), offset, random.one_in(2));
+        let kind = random.below(6);
+        let first = offset;
+        let has_gaps = random.one_in(2);
         builder = match kind {
             0 => builder.log_append_time(77),
             1 => builder.delete_horizon_ms(99),
@@ -76,17 +80,16 @@ fn packed_batches_have_exactly_the_committed_records_in_the_range() {
     for seed in 0..300 {
         let mut random = Random::new(seed);
         let (batches, aborted, mut expected) = log(&mut random);
-        let (wanted, limit) = (
-            random.below(30) as i64..30 + random.below(200) as i64,
-            1100 + random.below(20_000) as usize,
-        );
+        let wanted = random.below(30) as i64..30 + random.below(200) as i64;
+        let limit = 1100 + random.below(20_000) as usize;
         expected.retain(|record| wanted.contains(&record.offset));
         let packed = pack(
             &select_committed(0, &batches.concat().into(), aborted, wanted).unwrap(),
             limit,
         )
         .unwrap();
-        let (mut offsets, mut found) = (packed.offsets.into_iter().flatten(), Vec::new());
+        let mut offsets = packed.offsets.into_iter().flatten();
+        let mut found = Vec::new();
         for bytes in &packed.batches {
             let batch = BatchView::parse(bytes).unwrap();
             batch.header().check_from_client().unwrap();
@@ -191,10 +194,8 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     let path = dir.path().join("journal");
     let mut journal = Journal::create(&path, JournalMeta::default(), &[(10, 100)]).unwrap();
     assert!(Journal::open(&path).is_err(), "it is locked");
-    let (send, arrive) = (
-        |skip, count| JournalStep::Send { skip, count },
-        |skip, count| JournalStep::Arrive { skip, count },
-    );
+    let send = |skip, count| JournalStep::Send { skip, count };
+    let arrive = |skip, count| JournalStep::Arrive { skip, count };
     // Offsets 10, 11, 15 and 16 arrive at 100, 101, 102 and 110. Then 17 is lost, and 300 follows.
     for step in [
         send(0, 2),
@@ -233,10 +234,8 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
         [100, 101, 102, 102, 110, 111, 112]
     );
 
-    let (partition_state, synced) = (
-        journal.partition_state(0).clone(),
-        fs::read(&path).unwrap().len(),
-    );
+    let partition_state = journal.partition_state(0).clone();
+    let synced = fs::read(&path).unwrap().len();
     journal
         .take(0, send(0, 5))
         .and_then(|()| journal.sync())

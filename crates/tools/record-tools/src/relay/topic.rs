@@ -144,10 +144,8 @@ impl Topic {
 
     /// Returns each partition's start and end offsets.
     pub async fn ranges(&self, isolation: IsolationLevel) -> anyhow::Result<Vec<Range<i64>>> {
-        let (starts, ends) = (
-            self.list(OffsetSpec::Earliest, isolation).await?,
-            self.list(OffsetSpec::Latest, isolation).await?,
-        );
+        let starts = self.list(OffsetSpec::Earliest, isolation).await?;
+        let ends = self.list(OffsetSpec::Latest, isolation).await?;
         Ok(starts
             .iter()
             .zip(ends)

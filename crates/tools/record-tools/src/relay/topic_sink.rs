@@ -221,10 +221,8 @@ impl TopicSink {
     /// Always reads one round, since a journal restored from backup may be behind the target.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
-        let (mut seen, mut unconfirmed_count) = (
-            self.journal.partition_state(partition).target_end,
-            self.journal.partition_state(partition).unconfirmed_count(),
-        );
+        let mut seen = self.journal.partition_state(partition).target_end;
+        let mut unconfirmed_count = self.journal.partition_state(partition).unconfirmed_count();
         // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
@@ -305,10 +303,8 @@ impl TopicSink {
                 .wrapping_sub(partition_state.sequence(0))
                 & i32::MAX,
         );
-        let (skip, count) = (
-            header.base_offset - partition_state.target_end - ahead,
-            header.count_from_offsets(),
-        );
+        let skip = header.base_offset - partition_state.target_end - ahead;
+        let count = header.count_from_offsets();
         if header.producer_epoch != self.epoch(partition)
             || ahead > removed
             || ahead + count > unconfirmed_count
@@ -372,8 +368,8 @@ impl TopicSink {
     fn prepare(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<Queues> {
         let mut queues = Queues::new();
         for piece in pieces {
-            let (partition, packed) =
-                (piece.partition, pack(&piece, self.writing.max_batch_bytes)?);
+            let partition = piece.partition;
+            let packed = pack(&piece, self.writing.max_batch_bytes)?;
             let partition_state = self.journal.partition_state(partition);
             if clamp_ranges(&packed.offsets, 0..partition_state.read)
                 != clamp_ranges(&partition_state.in_doubt, 0..piece.next)
@@ -455,7 +451,8 @@ impl TopicSink {
         }
         let cluster = self.topic.admin.cluster().clone();
         let timeout_ms = i32::try_from(cluster.request_timeout().as_millis()).unwrap_or(i32::MAX);
-        let (mut connections, mut pending) = (BTreeMap::new(), Vec::new());
+        let mut connections = BTreeMap::new();
+        let mut pending = Vec::new();
         for ((leader, turn), (partition_data, headers)) in requests {
             // Requests stay in order only if they use the same connection.
             if turn == 0 {
@@ -510,7 +507,8 @@ impl TopicSink {
         answer: PartitionProduceResponse,
         sent: &BatchHeader,
     ) -> anyhow::Result<()> {
-        let (partition, code) = (answer.index, ErrorCode::from_code(answer.error_code));
+        let partition = answer.index;
+        let code = ErrorCode::from_code(answer.error_code);
         let partition_state = self.journal.partition_state(partition);
         if code != ErrorCode::None {
             let reason = answer
@@ -521,10 +519,8 @@ impl TopicSink {
             let is_of_schema = reason
                 .as_deref()
                 .is_some_and(validation::is_validation_error);
-            let (error, place) = (
-                ApiError::new(code, reason),
-                format!("cannot write to {}", self.topic.partition(partition)),
-            );
+            let error = ApiError::new(code, reason);
+            let place = format!("cannot write to {}", self.topic.partition(partition));
             let advised = |advice: &str| {
                 Failure::new(format!("{place}: {error}"))
                     .advise(format!("{advice}, and run this again"))

@@ -123,7 +123,8 @@ async fn run_benchmark(
         exit = signals.next() => return Ok(exit),
     };
     let _printing = session.report_lost_brokers(consumers[0].cluster());
-    let (started, started_at) = (Instant::now(), Zoned::now());
+    let started = Instant::now();
+    let started_at = Zoned::now();
     let total = Arc::new(AtomicU64::new(0));
     let (windows, mut reports) = mpsc::unbounded_channel();
     let mut reading = JoinSet::new();
@@ -235,7 +236,8 @@ fn print_results(
     }
     if request.by_consumer {
         for (number, count) in counts.iter().enumerate() {
-            let (id, columns) = (client_id(number), of(*count).columns(request, *count)?);
+            let id = client_id(number);
+            let columns = of(*count).columns(request, *count)?;
             writeln!(
                 session.out,
                 "Share consumer {} having client id {id} consumption metrics- {columns}",
@@ -302,9 +304,11 @@ struct Reader {
 impl Reader {
     /// Reads until there are enough records or the idle timeout expires. Returns its counts.
     async fn run(self, windows: mpsc::UnboundedSender<Window>) -> anyhow::Result<(usize, Count)> {
-        let (mut last_read, mut reported, mut reported_at) =
-            (Instant::now(), Instant::now(), Zoned::now());
-        let (mut count, mut before) = (Count::default(), Count::default());
+        let mut last_read = Instant::now();
+        let mut reported = Instant::now();
+        let mut reported_at = Zoned::now();
+        let mut count = Count::default();
+        let mut before = Count::default();
         while self.total.load(Ordering::Relaxed) < self.request.limits.records
             && last_read.elapsed() <= self.request.limits.timeout
         {
@@ -340,7 +344,8 @@ impl Reader {
                     period,
                     all: count,
                 });
-                (reported, before) = (last_read, count);
+                reported = last_read;
+                before = count;
             }
         }
         Ok((self.number, count))

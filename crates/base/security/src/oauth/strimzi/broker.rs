@@ -88,11 +88,9 @@ impl Rules {
             .flag("check.audience", false)?
             .then(|| required("client.id", "oauth.check.audience needs it"))
             .transpose()?;
-        let (checks_type, names, timing) = (
-            options.flag("check.access.token.type", true)?,
-            username_claims(&options)?,
-            refresh_timing(&options)?,
-        );
+        let checks_type = options.flag("check.access.token.type", true)?;
+        let names = username_claims(&options)?;
+        let timing = refresh_timing(&options)?;
         let (mut settings, module) = options.to_kafka_settings(settings, module)?;
         settings.set(JWKS_URL, url);
         let mut location = JwksLocation::new(&settings, &module)?;
@@ -216,10 +214,8 @@ fn refresh_timing(options: &Options) -> Result<RefreshTiming, SettingError> {
         0 => Err(options.error(name, "must be at least 1")),
         seconds => Ok(Duration::from_secs(seconds.into())),
     };
-    let (interval, max_age) = (
-        seconds("jwks.refresh.seconds", 300)?,
-        seconds("jwks.expiry.seconds", 360)?,
-    );
+    let interval = seconds("jwks.refresh.seconds", 300)?;
+    let max_age = seconds("jwks.expiry.seconds", 360)?;
     if max_age < interval + Duration::from_secs(60) {
         return Err(options.error(
             "jwks.expiry.seconds",

@@ -149,7 +149,8 @@ fn retriever_for_grant(
             )
         })
     };
-    let (id, secret) = (required("client.id")?.trim(), options.text("client.secret"));
+    let id = required("client.id")?.trim();
+    let secret = options.text("client.secret");
     let (grant, field, secret, mut fields) = match credential.trim_end_matches(".location") {
         "refresh.token" => (
             "refresh_token",

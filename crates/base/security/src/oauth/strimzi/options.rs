@@ -156,7 +156,8 @@ impl Options {
         settings: &Settings,
         module: &LoginModule,
     ) -> Result<(Settings, LoginModule), SettingError> {
-        let (mut settings, mut module) = (settings.clone(), module.clone());
+        let mut settings = settings.clone();
+        let mut module = module.clone();
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
                 // In Strimzi zero means the default timeout, while in Kafka it means no timeout.
@@ -187,18 +188,15 @@ impl Options {
         if !self.flag("include.accept.header", true)? {
             endpoint.accept = None;
         }
-        let (retries, pause) = (
-            self.number("http.retries")?,
-            self.number("http.retry.pause.millis")?,
-        );
+        let retries = self.number("http.retries")?;
+        let pause = self.number("http.retry.pause.millis")?;
         if retries.or(pause).is_some() {
-            let (retry_policy, pause) = (
-                &mut endpoint.retry_policy,
-                Duration::from_millis(pause.unwrap_or(0).into()),
-            );
-            (retry_policy.first_backoff, retry_policy.max_backoff) = (pause, pause);
-            (retry_policy.max_retries, retry_policy.retry_for) =
-                (retries.unwrap_or(0), Duration::MAX);
+            let retry_policy = &mut endpoint.retry_policy;
+            let pause = Duration::from_millis(pause.unwrap_or(0).into());
+            retry_policy.first_backoff = pause;
+            retry_policy.max_backoff = pause;
+            retry_policy.max_retries = retries.unwrap_or(0);
+            retry_policy.retry_for = Duration::MAX;
         }
         Ok(())
     }

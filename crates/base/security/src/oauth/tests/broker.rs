@@ -182,10 +182,8 @@ async fn claims_are_checked() {
 #[tokio::test]
 async fn unset_audience_or_issuer_warns_unless_required() {
     for claim in ["audience", "issuer"] {
-        let (expected, allowance) = (
-            format!("sasl.oauthbearer.expected.{claim}"),
-            format!("sasl.oauthbearer.allow.unverified.{claim}"),
-        );
+        let expected = format!("sasl.oauthbearer.expected.{claim}");
+        let allowance = format!("sasl.oauthbearer.allow.unverified.{claim}");
         let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
         let forbidden = (allowance.as_str(), "false");
         assert!(is_warned(broker_with_file(&[]).await));

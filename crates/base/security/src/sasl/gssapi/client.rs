@@ -88,7 +88,8 @@ impl GssapiClient {
     }
 
     fn from_options(settings: &Settings, options: Options) -> Result<GssapiClient, SettingError> {
-        let (refresh, config) = (refresh_settings(settings)?, krb5_conf::load()?);
+        let refresh = refresh_settings(settings)?;
+        let config = krb5_conf::load()?;
         let sources = credential_sources(&options, &config)?;
         let login = Login::new(Arc::clone(&config), sources.clone(), refresh);
         let state = State {
@@ -173,7 +174,9 @@ impl GssapiClient {
         login: &Login,
         host: &str,
     ) -> Result<Credential, CredentialError> {
-        let (client, own_login, own_host) = (Arc::clone(self), login.clone(), host.to_owned());
+        let client = Arc::clone(self);
+        let own_login = login.clone();
+        let own_host = host.to_owned();
         let request = tokio::spawn(async move { client.ticket(&own_login, &own_host).await });
         if let Ok(Ok(result)) = timeout(KDC_TIMEOUT, request).await {
             return result;
@@ -191,7 +194,8 @@ impl GssapiClient {
     }
 
     async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, CredentialError> {
-        let (service, known_name) = (&self.options.service, self.state().names.get(host).cloned());
+        let service = &self.options.service;
+        let known_name = self.state().names.get(host).cloned();
         let error = match login
             .service_ticket(service, known_name.as_deref().unwrap_or(host))
             .await

@@ -12,7 +12,8 @@ use crate::tls::client::RELOAD_INTERVAL;
 
 #[test]
 fn listener_reloads_a_file_once_it_is_fully_written() {
-    let (authority, file) = (authority("CN=ca"), NamedTempFile::new().unwrap());
+    let authority = authority("CN=ca");
+    let file = NamedTempFile::new().unwrap();
     let validities = [Validity::days(1), Validity::days(2)];
     let [old, new] = validities.map(|validity| {
         authority
@@ -21,7 +22,8 @@ fn listener_reloads_a_file_once_it_is_fully_written() {
     });
     let location = format!("ssl.keystore.location={}", file.path().display());
     fs::write(&file, old.keystore()).unwrap();
-    let (server, settings) = (server(&[&location]), settings(&[&location]));
+    let server = server(&[&location]);
+    let settings = settings(&[&location]);
     let presents = |issued: &Issued| {
         connect(
             &client(&[&truststore_settings(&issued.certificate)]),
@@ -67,7 +69,8 @@ fn subject_and_san_changes_need_opt_in() {
             .validate(&settings(&[&keystore(subject, hosts), more]))
             .map_err(|error| error.0)
     };
-    let (dn, san) = ("ssl.allow.dn.changes=true", "ssl.allow.san.changes=true");
+    let dn = "ssl.allow.dn.changes=true";
+    let san = "ssl.allow.san.changes=true";
     assert_eq!(validate("CN=NODE", &["c", "b", "a"], ""), Ok(()));
     assert_eq!(
         (
@@ -128,13 +131,11 @@ fn truststore_change_invalidates_sessions() {
 fn a_client_notices_replaced_files() {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, golden("p384.pem")).unwrap();
-    let (client, server) = (
-        client(&[&format!(
-            "ssl.truststore.location={}",
-            file.path().display()
-        )]),
-        server(&[KEYSTORE]),
-    );
+    let client = client(&[&format!(
+        "ssl.truststore.location={}",
+        file.path().display()
+    )]);
+    let server = server(&[KEYSTORE]);
     let later = Instant::now() + 1000 * RELOAD_INTERVAL;
     let connects_with = |name, intervals: u32| {
         fs::write(&file, golden(name)).unwrap();

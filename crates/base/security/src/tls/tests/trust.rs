@@ -24,10 +24,8 @@ fn issue_certificate(
     issuer: Option<&Issued>,
     change: impl FnOnce(&mut CertificateParams),
 ) -> Issued {
-    let (mut parameters, key) = (
-        parameters(subject, hosts, Validity::days(1)).unwrap(),
-        new_key().unwrap(),
-    );
+    let mut parameters = parameters(subject, hosts, Validity::days(1)).unwrap();
+    let key = new_key().unwrap();
     change(&mut parameters);
     let certificate = match issuer {
         Some(issuer) => {
@@ -70,10 +68,8 @@ fn leaf(issuer: &Issued, change: Change) -> Issued {
 }
 
 fn expire(it: &mut CertificateParams) {
-    (it.not_before, it.not_after) = (
-        rcgen::date_time_ymd(2001, 1, 1),
-        rcgen::date_time_ymd(2002, 3, 4),
-    );
+    it.not_before = rcgen::date_time_ymd(2001, 1, 1);
+    it.not_after = rcgen::date_time_ymd(2002, 3, 4);
 }
 
 fn add_critical_extension(it: &mut CertificateParams) {
@@ -109,7 +105,8 @@ fn assert_key_refused(key: CertifiedKey, truststore: &str, cause: &str) {
             },
         ]);
         let server = server(&[KEYSTORE, REQUIRED, truststore]);
-        let (mut of_client, mut of_server) = (client.config(), server.config());
+        let mut of_client = client.config();
+        let mut of_server = server.config();
         match judge {
             Side::Client => Arc::make_mut(&mut of_server).cert_resolver = key.clone(),
             Side::Server => Arc::make_mut(&mut of_client).client_auth_cert_resolver = key.clone(),
@@ -322,7 +319,8 @@ fn a_changed_byte_makes_a_certificate_invalid() {
 
 #[test]
 fn certificate_path_search_is_bounded() {
-    let (other, mut issuer) = (ca("CN=other", None, |_| {}), root());
+    let other = ca("CN=other", None, |_| {});
+    let mut issuer = root();
     // These certificates share a name and key, so each is a valid issuer of all the others.
     let key = KeyPair::from_pem(issuer.key.expose()).unwrap();
     for days in 2..10 {

@@ -136,8 +136,9 @@ impl BatchBuilder {
     /// As [`BatchBuilder::producer`], for a batch that is being filled. Sequence numbers are
     /// assigned just before sending.
     pub fn set_producer(&mut self, producer_id: i64, producer_epoch: i16, base_sequence: i32) {
-        (self.producer_id, self.producer_epoch, self.base_sequence) =
-            (producer_id, producer_epoch, base_sequence);
+        self.producer_id = producer_id;
+        self.producer_epoch = producer_epoch;
+        self.base_sequence = base_sequence;
     }
 
     pub fn transactional(mut self, transactional: bool) -> Self {
@@ -517,7 +518,8 @@ fn body_size<'h>(
     value: Option<&[u8]>,
     headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
 ) -> (usize, usize) {
-    let (mut size, mut count) = (0usize, 0usize);
+    let mut size = 0usize;
+    let mut count = 0usize;
     for (key, value) in headers {
         size += nullable_size(Some(key)) + nullable_size(value);
         count += 1;
@@ -574,10 +576,8 @@ impl CompressionRatio {
     pub fn observe(&mut self, compressed_bytes: usize, uncompressed_bytes: usize) {
         const IMPROVING_STEP: f32 = 0.005;
         const DETERIORATE_STEP: f32 = 0.05;
-        let (compressed, uncompressed) = (
-            compressed_bytes.saturating_sub(BATCH_OVERHEAD),
-            uncompressed_bytes.saturating_sub(BATCH_OVERHEAD),
-        );
+        let compressed = compressed_bytes.saturating_sub(BATCH_OVERHEAD);
+        let uncompressed = uncompressed_bytes.saturating_sub(BATCH_OVERHEAD);
         if uncompressed == 0 {
             return;
         }

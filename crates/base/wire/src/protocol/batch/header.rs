@@ -216,7 +216,8 @@ impl BatchHeader {
     /// id. Fails with [`BatchError::InvalidBatch`], whose message is Kafka's up to "in topic
     /// partition".
     pub fn check_from_client(&self) -> Result<(), BatchError> {
-        let (first, last) = (self.base_offset, self.last_offset());
+        let first = self.base_offset;
+        let last = self.last_offset();
         let count = self.record_count;
         let text = if self.count_from_offsets() <= 0 || last < first {
             format!("Batch has an invalid offset range: [{first}, {last}]")

@@ -83,7 +83,8 @@ impl OldMessage {
         };
         let key = field(bytes, &mut at)?;
         let value = field(bytes, &mut at)?;
-        let (size_bytes, computed) = (bytes.len() as u64, computed.sum());
+        let size_bytes = bytes.len() as u64;
+        let computed = computed.sum();
         Ok(OldMessage {
             offset,
             size_bytes,
@@ -244,7 +245,8 @@ fn split(bytes: &Bytes) -> SplitResult {
 
 /// Returns the offset of the last whole message.
 fn last_offset(content: &Bytes) -> Result<Option<i64>, String> {
-    let (mut last, mut rest) = (None, content.clone());
+    let mut last = None;
+    let mut rest = content.clone();
     loop {
         match split(&rest) {
             SplitResult::Message(message) => {

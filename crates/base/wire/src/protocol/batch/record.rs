@@ -269,7 +269,8 @@ pub(super) trait VarintReader {
 
     #[inline]
     fn varint(&mut self) -> Result<i32, Self::Error> {
-        let (mut value, mut shift) = (0u32, 0);
+        let mut value = 0u32;
+        let mut shift = 0;
         while shift < 35 {
             let byte = self.byte()?;
             value |= u32::from(byte & 0x7f) << shift;
@@ -283,7 +284,8 @@ pub(super) trait VarintReader {
 
     #[inline]
     fn varlong(&mut self) -> Result<i64, Self::Error> {
-        let (mut value, mut shift) = (0u64, 0);
+        let mut value = 0u64;
+        let mut shift = 0;
         while shift < 70 {
             let byte = self.byte()?;
             value |= u64::from(byte & 0x7f) << shift;

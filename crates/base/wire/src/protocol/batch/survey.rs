@@ -23,8 +23,10 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
         return None;
     }
     let mut at = 0;
-    let (mut min_delta, mut max_delta) = (i32::MAX, i32::MIN);
-    let (mut offsets_are_dense, mut has_null_key) = (true, false);
+    let mut min_delta = i32::MAX;
+    let mut max_delta = i32::MIN;
+    let mut offsets_are_dense = true;
+    let mut has_null_key = false;
     // An oversized length moves the cursor past the record's end, so the final comparison fails.
     for index in 0..header.record_count as u32 {
         let len = Zigzag::read(records, &mut at)?.len()?;
@@ -163,7 +165,9 @@ mod tests {
     #[test]
     fn fast_survey_matches_record_summaries() {
         let mut random = Random::new(7);
-        let (mut surveyed, mut sound, mut broken) = (0, 0, 0);
+        let mut surveyed = 0;
+        let mut sound = 0;
+        let mut broken = 0;
         for _ in 0..20_000 {
             let mut builder = BatchBuilder::new(Compression::None).base_offset(10);
             builder.append(1000, None, None, &[]).expect("appended");

@@ -171,7 +171,8 @@ mod tests {
         frame[4] |= FLAG_CONTENT_CHECKSUM;
         frame[6] = header_checksum(&frame[4..6]);
         let inflate = |frame: &[u8]| {
-            let (mut decoder, mut out) = (Decoder::new(frame)?, Vec::new());
+            let mut decoder = Decoder::new(frame)?;
+            let mut out = Vec::new();
             while decoder.append_block(&mut out)? {}
             io::Result::Ok(out)
         };

@@ -155,7 +155,8 @@ fn lz4_frames_kafka_cannot_read_are_refused() {
         .unwrap();
     let with_descriptor = |flags: u8, block: u8| {
         let mut frame = out.clone();
-        (frame[4], frame[5]) = (flags, block);
+        frame[4] = flags;
+        frame[5] = block;
         frame[6] = (twox_hash::XxHash32::oneshot(0, &frame[4..6]) >> 8) as u8;
         Compression::Lz4.decompress(&frame, 100)
     };

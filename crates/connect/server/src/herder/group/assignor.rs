@@ -86,7 +86,8 @@ impl Assignor {
         let split = |jobs: &Jobs| -> (Jobs, Jobs) {
             jobs.iter().cloned().partition(|job| (reserved.jobs)(job))
         };
-        let (mut sharing, mut held) = (members.clone(), BTreeMap::new());
+        let mut sharing = members.clone();
+        let mut held = BTreeMap::new();
         for (member, state) in &mut sharing {
             let (own, shared) = split(&state.held);
             state.held = shared;
@@ -159,7 +160,8 @@ impl Assignor {
 
         let deadline = self.deadline.unwrap_or(now + self.max_delay);
         let may_wait = protocol != Protocol::Eager && now < deadline;
-        let (mut free, mut waiting) = (Vec::new(), BTreeMap::new());
+        let mut free = Vec::new();
+        let mut waiting = BTreeMap::new();
         for job in configured.iter().filter(|job| !holders.contains_key(job)) {
             match self
                 .owners
@@ -299,7 +301,8 @@ mod tests {
     #[test]
     fn lost_jobs_wait_for_their_worker_until_the_delay_ends() {
         for returns in [true, false] {
-            let (mut assignor, jobs) = (Assignor::new(10 * SECOND), configured_jobs(&[2, 2]));
+            let mut assignor = Assignor::new(10 * SECOND);
+            let jobs = configured_jobs(&[2, 2]);
             let mut members: Members = [member("a1", "a"), member("b1", "b")].into();
             simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
             let lost = members.remove("b1").unwrap().held;
@@ -332,7 +335,8 @@ mod tests {
 
     #[test]
     fn a_new_worker_gets_tasks_of_each_connector() {
-        let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&[2, 2]));
+        let mut assignor = Assignor::new(SECOND);
+        let jobs = configured_jobs(&[2, 2]);
         let mut members: Members = [member("a", "a")].into();
         simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
         members.extend([member("b", "b")]);
@@ -351,7 +355,8 @@ mod tests {
 
     #[test]
     fn reserved_jobs_go_to_their_member_when_the_others_have_stopped_them() {
-        let (mut assignor, jobs) = (Assignor::new(SECOND), configured_jobs(&[2, 2]));
+        let mut assignor = Assignor::new(SECOND);
+        let jobs = configured_jobs(&[2, 2]);
         let mut members: Members = [member("a", "u"), member("b", "u")].into();
         simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
         let reserved = ReservedJobs {

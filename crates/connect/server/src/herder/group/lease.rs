@@ -76,10 +76,8 @@ impl<'a> Lease<'a> {
 
     /// Revokes all jobs when the lease expires, and wakes the member on config changes.
     async fn watch(&self) {
-        let (mut membership, mut configs) = (
-            self.core.membership.subscribe(),
-            self.core.configs.subscribe(),
-        );
+        let mut membership = self.core.membership.subscribe();
+        let mut configs = self.core.configs.subscribe();
         loop {
             let end = {
                 let group = membership.borrow_and_update();
@@ -160,10 +158,8 @@ impl<'a> Lease<'a> {
     /// The client id must contain this process's listen address, so another member with the same id
     /// and host must be dead. If it is alive after all, it loses its jobs and rejoins.
     pub(in crate::herder) async fn remove_predecessor(&self) {
-        let (admin, groups) = (
-            Admin::new(self.cluster.clone()),
-            [self.group.group_id.clone()],
-        );
+        let admin = Admin::new(self.cluster.clone());
+        let groups = [self.group.group_id.clone()];
         loop {
             sleep(RETRY_PAUSE).await;
             let (own_id, generation) = self.core.membership.borrow().member.clone();

@@ -126,10 +126,8 @@ impl<'a> Member<'a> {
         let is_failed = !self.catch_up(furthest).await;
         let configs = self.core.configs.snapshot();
         // Only the leader stores task configs and fences tasks, and followers need REST for that.
-        let (lacks_ports, exactly_once) = (
-            urls.contains(NO_URL),
-            self.core.worker.config().exactly_once(),
-        );
+        let lacks_ports = urls.contains(NO_URL);
+        let exactly_once = self.core.worker.config().exactly_once();
         let is_reserved = |job: &Job| lacks_ports && (job.task.is_none() || exactly_once);
         let reserved = ReservedJobs {
             member: &response.leader,
@@ -159,11 +157,9 @@ impl<'a> Member<'a> {
                     .map(|job| (job.clone(), state.url.clone())),
             );
         }
-        let (leader, leader_url, revision) = (
-            &response.leader,
-            &self.core.context.url,
-            configs.revision.max(furthest),
-        );
+        let leader = &response.leader;
+        let leader_url = &self.core.context.url;
+        let revision = configs.revision.max(furthest);
         let encode = |id: &String| {
             let jobs = assignments.remove(id).unwrap_or_default();
             let assignment = Assignment {
@@ -217,7 +213,8 @@ impl<'a> Member<'a> {
             sleep(REJOIN_BACKOFF).await;
             return Err(NextStep::Join.into());
         }
-        (self.protocol, self.refusal) = (Some(protocol), None);
+        self.protocol = Some(protocol);
+        self.refusal = None;
         self.core.membership.send_modify(|group| {
             let leader = if leader == group.member.0 {
                 self.term += u64::from(!matches!(group.leader, Leader::This { .. }));
@@ -235,7 +232,8 @@ impl<'a> Member<'a> {
                     self.settings.group.group_id
                 );
             }
-            (group.is_rebalancing, group.generation) = (false, generation);
+            group.is_rebalancing = false;
+            group.generation = generation;
             group.owners = std::mem::take(&mut self.owners);
         });
         // If the process was suspended since the join, its assignment may be stale.
@@ -320,10 +318,8 @@ impl GroupProtocol for Member<'_> {
                 self.core.reschedule(&mut Schedule::revoke_all);
             }
             self.lease.must_rejoin.store(false, Ordering::Release);
-            let (revision, held) = (
-                self.core.configs.snapshot().revision,
-                self.core.schedule.borrow().held(),
-            );
+            let revision = self.core.configs.snapshot().revision;
+            let held = self.core.schedule.borrow().held();
             self.state = WorkerState {
                 url: self.core.context.url.clone(),
                 revision,

@@ -129,7 +129,8 @@ impl WorkerState {
     pub(crate) fn decode(bytes: Bytes) -> Result<WorkerState, DecodeError> {
         let mut reader = Reader::new(bytes);
         reader.i16()?;
-        let (url, revision) = (reader.string(false, "url")?, reader.i64()?.max(0));
+        let url = reader.string(false, "url")?;
+        let revision = reader.i64()?.max(0);
         let held = if reader.remaining() == 0 {
             None
         } else {
@@ -167,7 +168,8 @@ fn write_jobs(writer: &mut Writer, jobs: &Jobs) -> Result<(), EncodeError> {
 }
 
 fn read_jobs(reader: &mut Reader) -> Result<Jobs, DecodeError> {
-    let (mut jobs, mut name_bytes) = (Jobs::new(), 0_usize);
+    let mut jobs = Jobs::new();
+    let mut name_bytes = 0_usize;
     if reader.remaining() > 0 {
         reader.nullable_array(false, |reader| {
             let connector = reader.string(false, "connector")?;

@@ -67,12 +67,10 @@ impl HybridRequest<'_> {
         config: &Properties,
         stored: &Properties,
     ) -> Result<Vec<String>> {
-        let (mut names, class) = (
-            old_names(self.plugins, config),
-            config
-                .get("connector.class")
-                .map_or("", |class| class.trim()),
-        );
+        let mut names = old_names(self.plugins, config);
+        let class = config
+            .get("connector.class")
+            .map_or("", |class| class.trim());
         names.retain(|_, old| !stored.contains_key(old));
         if names.is_empty() {
             return Ok(Vec::new());
@@ -308,7 +306,8 @@ impl HybridRequest<'_> {
         connector: &JavaConnector,
     ) -> Result<Response<Bytes>> {
         self.keep_out_of_log(&connector.config).await?;
-        let (mut target, mut body) = (self.path(), Value::Null);
+        let mut target = self.path();
+        let mut body = Value::Null;
         match route {
             ConnectorRoute::PutConfig | ConnectorRoute::PatchConfig => {
                 return self.reconfigure(route, name, &connector.config).await;
@@ -329,10 +328,8 @@ impl HybridRequest<'_> {
                 )
             }
             ConnectorRoute::Restart => {
-                let (include_tasks, only_failed) = (
-                    self.call.flag("includeTasks")?,
-                    self.call.flag("onlyFailed")?,
-                );
+                let include_tasks = self.call.flag("includeTasks")?;
+                let only_failed = self.call.flag("onlyFailed")?;
                 target += &format!(
                     "?includeTasks={}&onlyFailed={}",
                     include_tasks == Some(true),

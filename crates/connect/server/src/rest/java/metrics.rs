@@ -22,7 +22,8 @@ pub(in crate::rest) async fn metrics(
         .await
         .ok()
         .filter(|(status, _)| status.is_success());
-    let (mut connectors, mut tasks) = (Vec::new(), Vec::new());
+    let mut connectors = Vec::new();
+    let mut tasks = Vec::new();
     for (name, expanded) in answer
         .as_mut()
         .and_then(|(_, all)| all.as_object_mut())

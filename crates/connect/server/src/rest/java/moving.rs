@@ -57,7 +57,8 @@ struct ConnectorMove<'a> {
 
 impl HybridRequest<'_> {
     pub(super) async fn move_connector(&self) -> Result<Response<Bytes>> {
-        let (name, deadline) = (self.call.path[1].as_str(), Instant::now() + MOVE_TIMEOUT);
+        let name = self.call.path[1].as_str();
+        let deadline = Instant::now() + MOVE_TIMEOUT;
         let body: Value = serde_json::from_slice(self.call.body()?).unwrap_or_default();
         let (from, to) = match body["to"].as_str() {
             Some("native") => (WorkerRuntime::Java, WorkerRuntime::Native),
@@ -166,7 +167,8 @@ impl ConnectorMove<'_> {
     }
 
     async fn find(&self, side: WorkerRuntime) -> Result<Option<ExistingConnector>> {
-        let (both, name) = (self.both, self.name);
+        let both = self.both;
+        let name = self.name;
         if side == WorkerRuntime::Native {
             let state = both.herder.target_state(name).await?;
             return Ok(both
@@ -213,7 +215,8 @@ impl ConnectorMove<'_> {
 
     /// Rejects a move that cannot work, before anything has changed.
     async fn check(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<()> {
-        let (both, name) = (self.both, self.name);
+        let both = self.both;
+        let name = self.name;
         let refuse = |reason: String| {
             Err(RestError::bad_request(format!(
                 "{name} stays where it is. {reason}"
@@ -454,7 +457,8 @@ impl ConnectorMove<'_> {
 
     /// Writes the offsets before the config, so that the connector cannot resume without them.
     async fn create_native(&self, exists: bool) -> Result<()> {
-        let (herder, name) = (self.both.herder, self.name);
+        let herder = self.both.herder;
+        let name = self.name;
         let changes = self.offset_changes_from_java().await?;
         if !changes.is_empty() {
             herder.set_offsets_for(name, &self.config, changes).await?;
@@ -468,7 +472,8 @@ impl ConnectorMove<'_> {
     }
 
     async fn create_in_java(&self, exists: bool) -> Result<()> {
-        let (java, name) = (self.both.java, self.name);
+        let java = self.both.java;
+        let name = self.name;
         if !exists {
             let new = NewConnector {
                 name: name.to_owned(),
@@ -514,7 +519,8 @@ impl ConnectorMove<'_> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
         }
-        let (herder, present) = (self.both.herder, self.offsets_in_java().await?);
+        let herder = self.both.herder;
+        let present = self.offsets_in_java().await?;
         if herder.can_load_config(&self.config).await? {
             return Ok(diff_offsets(
                 herder.offsets_for(self.name, &self.config).await?,

@@ -25,10 +25,8 @@ const NO_STATUS_MESSAGE: &str = "No Java worker has reported a status";
 
 impl HybridRequest<'_> {
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
-        let (mut all, connectors) = (
-            parse_json_body(&self.native().list().await?),
-            self.java.connectors().await?,
-        );
+        let mut all = parse_json_body(&self.native().list().await?);
+        let connectors = self.java.connectors().await?;
         if let Some(native) = all.as_array() {
             let names: BTreeSet<&str> = native
                 .iter()
@@ -216,10 +214,8 @@ impl HybridRequest<'_> {
     pub(super) async fn list_plugins(&self) -> Result<Response<Bytes>> {
         self.require_java_host()?;
         let has_all = self.call.flag("connectorsOnly")? == Some(false);
-        let (mut all, of_java) = (
-            parse_json_body(&plugins::list(self.plugins, self.call)?),
-            self.java.plugins().await?,
-        );
+        let mut all = parse_json_body(&plugins::list(self.plugins, self.call)?);
+        let of_java = self.java.plugins().await?;
         let is_wanted = |plugin: &&Value| {
             let is_native = self
                 .plugins

@@ -82,7 +82,8 @@ impl HybridRequest<'_> {
         if !self.worker.hides_passwords() {
             return Ok(());
         }
-        let (secrets, mut values) = (self.secrets(config).await, Vec::new());
+        let secrets = self.secrets(config).await;
+        let mut values = Vec::new();
         for shown in tasks
             .as_array_mut()
             .into_iter()
@@ -107,7 +108,8 @@ impl HybridRequest<'_> {
         infos: &mut Value,
     ) -> Result<()> {
         self.sanitize(config, infos).await?;
-        let (shown, mut errors) = (self.secrets(config).await.hide(config), Vec::new());
+        let shown = self.secrets(config).await.hide(config);
+        let mut errors = Vec::new();
         let keys = infos
             .get_mut("configs")
             .and_then(Value::as_array_mut)

@@ -57,10 +57,8 @@ fn parse_like_mysql(text: &str) -> Option<f64> {
         .split_once(['e', 'E'])
         .unwrap_or((text.trim_start_matches('-'), "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let (mut significand, mut exponent) = (
-        whole.parse::<u64>().ok()?,
-        exponent.parse::<i16>().map(i32::from).ok()?,
-    );
+    let mut significand = whole.parse::<u64>().ok()?;
+    let mut exponent = exponent.parse::<i16>().map(i32::from).ok()?;
     for digit in fraction.bytes() {
         significand = significand
             .checked_mul(10)?

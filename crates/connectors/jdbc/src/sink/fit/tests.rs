@@ -308,10 +308,8 @@ fn geometries_keep_their_srid_across_databases() {
         ])
     };
     let place = "000000000000f03f0000000000000040";
-    let (plain, extended) = (
-        format!("0101000000{place}"),
-        format!("0101000020e6100000{place}"),
-    );
+    let plain = format!("0101000000{place}");
+    let extended = format!("0101000020e6100000{place}");
     for wkb in [&plain, &extended] {
         assert_eq!(fit(shape(wkb), SqlType::Geometry), text(&extended));
         assert_eq!(

@@ -210,12 +210,10 @@ pub(super) fn scaled_float(
         .parse()
         .map_err(|_| NOT_A_NUMBER)?;
     // Mimic MySQL's rounding steps, whose result for -0.1 is not the nearest float to -0.1.
-    let (whole, factor) = (
-        given.floor(),
-        BigDecimal::new(1.into(), -i64::from(scale))
-            .to_f64()
-            .unwrap_or(1.0),
-    );
+    let whole = given.floor();
+    let factor = BigDecimal::new(1.into(), -i64::from(scale))
+        .to_f64()
+        .unwrap_or(1.0);
     let rounded = whole + ((given - whole) * factor).round_ties_even() / factor;
     let stored = if is_single {
         f64::from(rounded as f32)

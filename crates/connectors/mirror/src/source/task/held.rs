@@ -11,7 +11,8 @@ use super::Task;
 impl Task {
     /// Rewinds each affected partition to its first rejected record, and returns those partitions.
     pub(super) fn hold(&mut self, mut refused: &[usize], pause: Duration) -> Vec<JsonMap> {
-        let (mut firsts, mut start) = (BTreeMap::new(), 0);
+        let mut firsts = BTreeMap::new();
+        let mut start = 0;
         for span in self.in_flight.iter().flatten() {
             let (inside, later) =
                 refused.split_at(refused.partition_point(|place| *place < start + span.count));
@@ -21,12 +22,14 @@ impl Task {
                     .entry(span.index)
                     .or_insert((offset, if *place == start { span.from } else { offset }));
             }
-            (refused, start) = (later, start + span.count);
+            refused = later;
+            start = start + span.count;
         }
         for (&index, &(offset, from)) in &firsts {
             let partition = &mut self.partitions[index];
             // An offset without records would tell the worker that the partition has been released.
-            (partition.next, partition.passed) = (from, offset);
+            partition.next = from;
+            partition.passed = offset;
             // Both calls fail only for a partition that is not assigned, and the assignment is
             // fixed.
             let _ = self.consumer.pause(std::slice::from_ref(&partition.id));

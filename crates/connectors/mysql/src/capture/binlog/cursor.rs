@@ -65,7 +65,8 @@ impl<'a> Cursor<'a> {
     /// Decompresses the remaining bytes of a MariaDB compressed event or column value.
     pub(super) fn inflate(mut self) -> Decoded<Vec<u8>> {
         const RAW_DEFLATE_FLAG: u8 = 8;
-        let (header, mut bytes) = (self.byte()?, Vec::new());
+        let header = self.byte()?;
+        let mut bytes = Vec::new();
         let length = self
             .uint_be(usize::from(header & 7))?
             .min(MAX_INFLATED_BYTES);

@@ -59,7 +59,8 @@ pub(in crate::capture) enum Content {
 pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
     const THREAD_SPECIFIC: u16 = 0x04;
     const IGNORABLE: u16 = 0x80;
-    let (header, mut cursor) = (event.header(), Cursor(event.data()));
+    let header = event.header();
+    let mut cursor = Cursor(event.data());
     Ok(match header.event_type_raw() {
         code if operation(code).is_some() => Content::Rows,
         code @ (2 | 18 | 165) => Content::Query(Query {
@@ -67,7 +68,8 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
             ..query(code, cursor)?
         }),
         4 => {
-            let (position, name) = (cursor.uint_le(8)?, cursor.0);
+            let position = cursor.uint_le(8)?;
+            let name = cursor.0;
             // The first rotate event arrives before the driver knows whether there are checksums.
             let is_whole = name
                 .rsplit(|byte| *byte == b'.')
@@ -135,11 +137,9 @@ fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStar
     const PREPARED_XA: u8 = 64;
     const COMPLETED_XA: u8 = 128;
     const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
-    let (sequence, domain, flags) = (
-        cursor.uint_le(8)?,
-        cursor.uint_le(4)? as u32,
-        cursor.byte()?,
-    );
+    let sequence = cursor.uint_le(8)?;
+    let domain = cursor.uint_le(4)? as u32;
+    let flags = cursor.byte()?;
     cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
     Ok(GroupStart {
         gtid: Some(Gtid::MariaDb {
@@ -160,12 +160,10 @@ fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStar
 fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     const LOAD_DATA: u8 = 18;
     const COMPRESSED: u8 = 165;
-    let (thread, _seconds, name_length, _error) = (
-        cursor.uint_le(4)? as u32,
-        cursor.take(4)?,
-        cursor.byte()?,
-        cursor.take(2)?,
-    );
+    let thread = cursor.uint_le(4)? as u32;
+    let _seconds = cursor.take(4)?;
+    let name_length = cursor.byte()?;
+    let _error = cursor.take(2)?;
     let status_length = cursor.uint_le(2)? as usize;
     cursor.take(if code == LOAD_DATA { 13 } else { 0 })?;
     let mut status = Cursor(cursor.take(status_length)?);
@@ -217,8 +215,9 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
             }
             Ok(1) => query.sql_mode = status.uint_le(8)?,
             Ok(4) => {
-                let (client, _connection, server) =
-                    (status.uint_le(2)?, status.take(2)?, status.uint_le(2)?);
+                let client = status.uint_le(2)?;
+                let _connection = status.take(2)?;
+                let server = status.uint_le(2)?;
                 query.collations = Some([client as usize, server as usize]);
             }
             _ => return Ok(query),

@@ -139,7 +139,8 @@ enum PathSegment {
 
 /// Reads a path such as `$.a[2]."b c"`.
 fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
-    let (mut rest, mut legs) = (path.strip_prefix('$')?, Vec::new());
+    let mut rest = path.strip_prefix('$')?;
+    let mut legs = Vec::new();
     while !rest.is_empty() {
         if let Some(inside) = rest.strip_prefix('[') {
             let (index, after) = inside.split_once(']')?;
@@ -215,17 +216,21 @@ impl Reader {
     }
 
     fn container(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
-        let (is_object, width, mut entries) =
-            (kind < 2, if kind & 1 == 1 { 4 } else { 2 }, Cursor(bytes));
+        let is_object = kind < 2;
+        let width = if kind & 1 == 1 { 4 } else { 2 };
+        let mut entries = Cursor(bytes);
         let at = |offset: u64| bytes.get(offset as usize..).ok_or(CORRUPT_EVENT);
-        let (count, _size) = (entries.uint_le(width)?, entries.take(width)?);
-        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        let count = entries.uint_le(width)?;
+        let _size = entries.take(width)?;
+        let mut keys = Vec::new();
+        let mut values = Vec::new();
         for _ in 0..if is_object { count } else { 0 } {
             let key = Cursor(at(entries.uint_le(width)?)?).take(entries.uint_le(2)? as usize)?;
             keys.push(String::from_utf8_lossy(self.charge_budget(key)?).into_owned());
         }
         for _ in 0..count {
-            let (kind, entry) = (entries.byte()?, self.charge_budget(entries.take(width)?)?);
+            let kind = entries.byte()?;
+            let entry = self.charge_budget(entries.take(width)?)?;
             let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
             values.push(self.value(
                 kind,
@@ -259,7 +264,8 @@ fn format_double(value: f64) -> String {
 /// Formats an opaque value, which has a SQL column type.
 fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     let clock = |micros: i64| {
-        let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);
+        let seconds = micros.abs() / 1_000_000;
+        let fraction = micros.abs() % 1_000_000;
         let sign = if micros < 0 { "-" } else { "" };
         format!(
             "{sign}{:02}:{:02}:{:02}.{fraction:06}",
@@ -270,7 +276,8 @@ fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     };
     Ok(quoted(&match column_type {
         246 => {
-            let (precision, scale) = (bytes.byte()?, bytes.byte()?);
+            let precision = bytes.byte()?;
+            let scale = bytes.byte()?;
             return numbers::decimal(&mut bytes, precision.into(), scale.into());
         }
         11 => clock(numbers::unpack_time(bytes.signed(8)?)),

@@ -19,15 +19,14 @@ pub(in crate::capture) fn micros(hours: i64, minutes: i64, seconds: i64, fractio
 
 /// Unpacks a time, whose low 24 bits are microseconds.
 pub(super) fn unpack_time(packed: i64) -> i64 {
-    let (whole, fraction) = (
-        (packed.unsigned_abs() >> 24) as i64,
-        (packed.unsigned_abs() & 0xff_ffff) as i64,
-    );
+    let whole = (packed.unsigned_abs() >> 24) as i64;
+    let fraction = (packed.unsigned_abs() & 0xff_ffff) as i64;
     packed.signum() * micros(whole >> 12 & 0x3ff, whole >> 6 & 63, whole & 63, fraction)
 }
 
 pub(super) fn unpack_datetime(packed: i64) -> Moment {
-    let (date, months) = (packed >> 41, packed >> 46);
+    let date = packed >> 41;
+    let months = packed >> 46;
     Moment {
         year: (months / 13) as u16,
         month: (months % 13) as u8,

@@ -114,14 +114,16 @@ impl<'a> Images<'a> {
     }
 
     pub(in crate::capture) fn read(&mut self) -> Decoded<Vec<Cell<'a>>> {
-        let (columns, is_second) = (&self.map.columns, self.is_second);
+        let columns = &self.map.columns;
+        let is_second = self.is_second;
         self.is_second = self.is_partial_update && !is_second;
         let partial = match is_second && self.cursor.packed()? & 1 == 1 {
             true => self.cursor.take(self.old_json.len().div_ceil(8))?,
             false => &[],
         };
         let nulls = self.cursor.take(columns.len().div_ceil(8))?;
-        let (mut cells, mut json) = (Vec::with_capacity(columns.len()), Vec::new());
+        let mut cells = Vec::with_capacity(columns.len());
+        let mut json = Vec::new();
         for (place, column) in columns.iter().enumerate() {
             let is_null = has_bit(nulls, place);
             let StorageType::Json(width) = column.stored else {
@@ -132,14 +134,12 @@ impl<'a> Images<'a> {
                 });
                 continue;
             };
-            let (bytes, mut text) = (
-                if is_null {
-                    &[]
-                } else {
-                    self.cursor.length_prefixed(width.into())?
-                },
-                String::new(),
-            );
+            let bytes = if is_null {
+                &[]
+            } else {
+                self.cursor.length_prefixed(width.into())?
+            };
+            let mut text = String::new();
             if has_bit(partial, json.len()) {
                 let mut value = Json::parse(self.old_json.get(json.len()).ok_or(CORRUPT_EVENT)?)?;
                 value.update(Cursor(bytes))?;
@@ -194,7 +194,8 @@ fn decode_cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<
             read_packed_time(cursor, 5, digits)?,
         )),
         StorageType::Timestamp(Some(digits)) => {
-            let (seconds, length) = (cursor.uint_be(4)? as i64, digits.div_ceil(2));
+            let seconds = cursor.uint_be(4)? as i64;
+            let length = digits.div_ceil(2);
             Cell::Micros(
                 seconds * 1_000_000
                     + cursor.uint_be(length.into())? as i64 * 100_i64.pow(3 - u32::from(length)),
@@ -203,7 +204,8 @@ fn decode_cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<
         StorageType::Time(None) => Cell::Micros(decode_hhmmss(cursor.signed(3)?)),
         StorageType::DateTime(None) => {
             let digits = cursor.signed(8)?;
-            let (date, micros) = (digits / 1_000_000, decode_hhmmss(digits % 1_000_000));
+            let date = digits / 1_000_000;
+            let micros = decode_hhmmss(digits % 1_000_000);
             Cell::Moment(Moment {
                 year: (date / 10_000) as u16,
                 month: (date / 100 % 100) as u8,
@@ -233,14 +235,13 @@ fn bytes<'a>(bytes: &'a [u8], column: &MapColumn) -> Decoded<Cell<'a>> {
 
 /// Reads the whole seconds and their fraction as one number, which is stored with a bias.
 fn read_packed_time(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> Decoded<i64> {
-    let (fraction_length, length) = (digits.div_ceil(2), whole_length + digits.div_ceil(2));
+    let fraction_length = digits.div_ceil(2);
+    let length = whole_length + digits.div_ceil(2);
     let number = cursor
         .uint_be(length.into())?
         .wrapping_sub(1 << (8 * length - 1)) as i64;
-    let (whole, fraction) = (
-        number.unsigned_abs() >> (8 * fraction_length),
-        number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1),
-    );
+    let whole = number.unsigned_abs() >> (8 * fraction_length);
+    let fraction = number.unsigned_abs() & ((1 << (8 * fraction_length)) - 1);
     Ok(
         (((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64)
             .wrapping_mul(number.signum()),

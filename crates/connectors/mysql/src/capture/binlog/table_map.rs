@@ -74,7 +74,8 @@ impl TableMap {
     pub(in crate::capture) fn parse(event: &[u8], is_mariadb: bool) -> Decoded<TableMap> {
         let mut cursor = Cursor(event);
         read_qualified_name(&mut cursor)?;
-        let (types, mut details) = (cursor.packed_bytes()?, Cursor(cursor.packed_bytes()?));
+        let types = cursor.packed_bytes()?;
+        let mut details = Cursor(cursor.packed_bytes()?);
         let nullable = cursor.take(types.len().div_ceil(8))?;
         let mut map = TableMap {
             columns: Vec::new(),

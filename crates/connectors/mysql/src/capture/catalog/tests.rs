@@ -347,13 +347,11 @@ fn foreign_keys_track_renames() {
 #[test]
 fn unknown_words_are_skipped_only_in_show_create_output() {
     let known = |is_shown| {
-        let (mut catalog, sql) = (
-            catalog(""),
-            Sql {
-                is_shown,
-                ..Sql::new("d", "CREATE TABLE t (a INT NOVEL NOT NULL) NEWER")
-            },
-        );
+        let mut catalog = catalog("");
+        let sql = Sql {
+            is_shown,
+            ..Sql::new("d", "CREATE TABLE t (a INT NOVEL NOT NULL) NEWER")
+        };
         catalog.apply(&parse(&sql, false, true).unwrap(), None);
         catalog.table(&TableId::new("d", "t"))
     };

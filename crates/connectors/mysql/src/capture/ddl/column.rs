@@ -80,8 +80,8 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     };
     let mut is_serial = declared.column.type_name == "SERIAL";
     if is_serial {
-        (declared.column.type_name, declared.column.is_unsigned) =
-            ("BIGINT UNSIGNED".to_owned(), true);
+        declared.column.type_name = "BIGINT UNSIGNED".to_owned();
+        declared.column.is_unsigned = true;
     }
     while !tokens.is_at_end_of_item() && !tokens.is_any("FIRST AFTER PARTITION REMOVE") {
         if tokens.eat("SERIAL DEFAULT VALUE") {
@@ -92,11 +92,9 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     }
     if is_serial {
         let column = &mut declared.column;
-        (
-            column.is_optional,
-            column.is_automatic,
-            column.is_auto_increment,
-        ) = (false, true, true);
+        column.is_optional = false;
+        column.is_automatic = true;
+        column.is_auto_increment = true;
         declared.index = declared.index.or(Some(""));
     }
     Ok(declared)
@@ -113,7 +111,8 @@ impl ColumnDecl {
         } else if tokens.eat("DEFAULT") {
             column.default = literal(tokens);
         } else if tokens.eat("AUTO_INCREMENT") {
-            (column.is_automatic, column.is_auto_increment) = (true, true);
+            column.is_automatic = true;
+            column.is_auto_increment = true;
         } else if tokens.eat("ON UPDATE") {
             column.is_automatic = literal(tokens).is_some();
         } else if tokens.eat("GENERATED ALWAYS AS") || tokens.eat("AS") {

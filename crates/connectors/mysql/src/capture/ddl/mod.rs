@@ -235,13 +235,12 @@ impl Parser<'_> {
     }
 
     fn apply_session_state(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
-        (changes.zone, changes.is_strict) = (
-            self.sql
-                .time_zone
-                .as_deref()
-                .map_or(Some(0), zone_offset_seconds),
-            self.is_strict,
-        );
+        changes.zone = self
+            .sql
+            .time_zone
+            .as_deref()
+            .map_or(Some(0), zone_offset_seconds);
+        changes.is_strict = self.is_strict;
         for key in &mut changes.foreign_keys {
             let database = Some(&key.parent.namespace)
                 .filter(|name| !name.is_empty())
@@ -359,7 +358,8 @@ impl Parser<'_> {
         }
         let is_sequence = self.tokens.is_any("SEQUENCE");
         if self.tokens.eat_any("TABLE SEQUENCE") {
-            let (condition, table) = (self.condition(), self.table()?);
+            let condition = self.condition();
+            let table = self.table()?;
             let mut ahead = self.tokens.clone();
             ahead.eat_symbol('(');
             let body = if is_sequence {
@@ -423,7 +423,8 @@ impl Parser<'_> {
             return Ok(self.view_or_other());
         }
         self.is_strict &= !ignores;
-        let (is_conditional, table) = (self.tokens.eat("IF EXISTS"), self.table()?);
+        let is_conditional = self.tokens.eat("IF EXISTS");
+        let table = self.table()?;
         let changes = Changes::parse_alter(&mut self.tokens.clone()).map(|changes| {
             // With IGNORE, MariaDB drops each row that breaks a new key or check.
             let moves_rows = changes.moves_rows.or(ignores.then_some("ALTER IGNORE"));
@@ -436,7 +437,8 @@ impl Parser<'_> {
             )
         });
         // Find the other affected tables even if an earlier clause cannot be parsed.
-        let (mut new_name, mut partner) = (None, None);
+        let mut new_name = None;
+        let mut partner = None;
         let trades = [
             ("WITH TABLE", PartitionMove::Exchanged),
             ("TO TABLE", PartitionMove::Made),

@@ -357,10 +357,8 @@ impl Changes {
         if tokens.eat("PRIMARY KEY") {
             self.dropped_indexes.push(PRIMARY.to_owned());
         } else if tokens.is_any("INDEX KEY CONSTRAINT FOREIGN CHECK") {
-            let (may_be_index, may_be_foreign) = (
-                tokens.is_any("INDEX KEY CONSTRAINT"),
-                tokens.is_any("CONSTRAINT FOREIGN"),
-            );
+            let may_be_index = tokens.is_any("INDEX KEY CONSTRAINT");
+            let may_be_foreign = tokens.is_any("CONSTRAINT FOREIGN");
             if !tokens.eat("FOREIGN KEY") {
                 tokens.skip();
             }

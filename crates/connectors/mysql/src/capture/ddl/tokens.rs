@@ -132,7 +132,8 @@ impl<'a> Tokens<'a> {
     }
 
     fn quoted(&mut self, quote: char, has_escapes: bool) -> String {
-        let (mut text, mut characters) = (String::new(), self.rest.chars());
+        let mut text = String::new();
+        let mut characters = self.rest.chars();
         while let Some(character) = characters.next() {
             match character {
                 '\\' if has_escapes => match characters.next() {

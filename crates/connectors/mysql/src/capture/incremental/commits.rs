@@ -36,7 +36,8 @@ pub(super) async fn wait(
     facts: &ServerInfo,
     sent: Option<GtidSet>,
 ) -> Result<Visibility> {
-    let (began, sent) = (Instant::now(), sent.filter(|_| facts.has_gtids));
+    let began = Instant::now();
+    let sent = sent.filter(|_| facts.has_gtids);
     let end = if facts.is_mariadb {
         Some(server.end(facts).await?.place())
     } else {

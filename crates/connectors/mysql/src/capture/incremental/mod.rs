@@ -182,11 +182,9 @@ impl Log for Stream<'_> {
             }
             converted.push(layout.row(cells, &mut self.output.events)?);
         }
-        let (Offset { file, pos, .. }, micros, snapshot) = (
-            self.progress.offset,
-            now_nanos() / 1000,
-            Snapshot::Incremental,
-        );
+        let Offset { file, pos, .. } = self.progress.offset;
+        let micros = now_nanos() / 1000;
+        let snapshot = Snapshot::Incremental;
         let at = Provenance {
             micros,
             snapshot,

@@ -105,10 +105,11 @@ fn key_of(values: &[Raw]) -> Key {
 
 /// Validates the key value, because it comes from an offset that users can edit.
 fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
-    let (form, has_only) = (KeyEncoding::from_column(column)?, |others: &str| {
+    let form = KeyEncoding::from_column(column)?;
+    let has_only = |others: &str| {
         text.chars()
             .all(|it| it.is_ascii_hexdigit() || others.contains(it))
-    });
+    };
     match (form, &column.charset) {
         (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _)
             if text.parse::<f64>().is_ok() && has_only("-.") =>
@@ -134,10 +135,8 @@ fn comparison(
 ) -> Result<String> {
     let mut rest = None;
     for (&place, text) in order.iter().zip(key).rev() {
-        let (name, value) = (
-            quote(&table.columns[place].name),
-            literal(&table.columns[place], text)?,
-        );
+        let name = quote(&table.columns[place].name);
+        let value = literal(&table.columns[place], text)?;
         rest = Some(match rest {
             None => format!("{name} {last} {value}"),
             Some(rest) => format!("({name} {strict} {value} OR {name} = {value} AND {rest})"),
@@ -253,24 +252,24 @@ impl ChunkReader {
 
     /// Uses a prepared statement, which prevents stacked queries and keeps FLOAT precision.
     async fn fetch(&mut self, sql: String) -> Result<ChunkRows<Vec<Raw>>> {
-        let (server, mut piece) = (self.server().await?, ChunkRows::default());
+        let server = self.server().await?;
+        let mut piece = ChunkRows::default();
         let limit = server.timeout;
         let statement = with_timeout(limit, server.connection().prep(sql)).await?;
         let mut result = with_timeout(limit, server.connection().exec_iter(&statement, ())).await?;
         while let Some(row) = with_timeout(limit, result.next()).await? {
             let row = Row::unwrap(row);
-            let (cells, bytes) = (
-                row.len(),
-                row.iter()
-                    .map(|value| {
-                        if let Raw::Bytes(bytes) = value {
-                            bytes.len()
-                        } else {
-                            8
-                        }
-                    })
-                    .sum(),
-            );
+            let cells = row.len();
+            let bytes = row
+                .iter()
+                .map(|value| {
+                    if let Raw::Bytes(bytes) = value {
+                        bytes.len()
+                    } else {
+                        8
+                    }
+                })
+                .sum();
             if !piece.push(row, cells, bytes) {
                 drop(result);
                 self.server = None;
@@ -296,7 +295,8 @@ impl Reader for ChunkReader {
     type Row = Vec<Raw>;
 
     async fn tables(&mut self) -> Result<Vec<CapturedTable>> {
-        let (facts, mut captured) = (self.facts.clone(), Vec::new());
+        let facts = self.facts.clone();
+        let mut captured = Vec::new();
         for id in self.server().await?.tables(&facts).await? {
             if self.settings.captures(&id)? {
                 captured.push(CapturedTable {
@@ -314,7 +314,8 @@ impl Reader for ChunkReader {
         id: &TableId,
         sent: Option<GtidSet>,
     ) -> Result<(Definition, Arc<TableDefinition>)> {
-        let (facts, from) = (self.facts.clone(), quoted(id));
+        let facts = self.facts.clone();
+        let from = quoted(id);
         if !self.settings.captures(id)? {
             return Err(ConnectError::failed(format!("{id} is no longer captured")));
         }
@@ -359,7 +360,9 @@ impl Reader for ChunkReader {
             identity: table.key(),
             stamp: String::new(),
         };
-        (self.from, self.table, self.proof) = (from, table.clone(), proof);
+        self.from = from;
+        self.table = table.clone();
+        self.proof = proof;
         Ok((definition, table))
     }
 
@@ -380,10 +383,8 @@ impl Reader for ChunkReader {
     }
 
     async fn last_key(&mut self, order: &[usize]) -> Result<Option<Key>> {
-        let (key, order) = (
-            self.key_expressions(order)?.join(", "),
-            self.names(order, " DESC").join(", "),
-        );
+        let key = self.key_expressions(order)?.join(", ");
+        let order = self.names(order, " DESC").join(", ");
         let piece = self
             .fetch(format!(
                 "SELECT {key} FROM {} ORDER BY {order} LIMIT 1",

@@ -82,7 +82,8 @@ impl Schemas {
         start: &StartPosition,
         events: &Events,
     ) -> Result<()> {
-        let (settings, facts) = (self.settings.clone(), self.facts.clone());
+        let settings = self.settings.clone();
+        let facts = self.facts.clone();
         let mut databases = Vec::new();
         for (name, sql) in server.databases(&facts).await? {
             if settings.tracks_database(&name)? && settings.filter.includes_namespace(&name)? {
@@ -135,10 +136,8 @@ impl Schemas {
         place: &Offset,
         events: &Events,
     ) -> Result<Cascades> {
-        let (settings, has_all_keys) = (
-            self.settings.clone(),
-            self.facts.is_mariadb || self.facts.is_at_least(9),
-        );
+        let settings = self.settings.clone();
+        let has_all_keys = self.facts.is_mariadb || self.facts.is_at_least(9);
         loop {
             let cascades = Cascades::new(
                 &self.catalog,
@@ -188,7 +187,8 @@ impl Schemas {
         {
             return Ok(false);
         }
-        let (began, mut suspects) = (Instant::now(), std::mem::take(&mut self.lookups.suspects));
+        let began = Instant::now();
+        let mut suspects = std::mem::take(&mut self.lookups.suspects);
         suspects.retain(|table| !self.lookups.settled.contains(table));
         if suspects.is_empty() {
             return Ok(true);
@@ -200,10 +200,8 @@ impl Schemas {
                 self.settings.context.warn(&format!(
                     "the check of table definitions is postponed: {error}"
                 ));
-                (self.lookups.suspects, self.lookups.paid_at) = (
-                    suspects,
-                    Instant::now() + RECHECK_BUDGET * 10 + RECHECK_BACKOFF,
-                );
+                self.lookups.suspects = suspects;
+                self.lookups.paid_at = Instant::now() + RECHECK_BUDGET * 10 + RECHECK_BACKOFF;
                 return Ok(false);
             }
         };
@@ -285,7 +283,8 @@ impl Schemas {
         recovers: bool,
         events: &Events,
     ) -> Result<()> {
-        let (settings, facts) = (self.settings.clone(), self.facts.clone());
+        let settings = self.settings.clone();
+        let facts = self.facts.clone();
         databases.retain(|(name, sql)| {
             let mut present = Catalog::default();
             replay(&mut present, sql, &facts);

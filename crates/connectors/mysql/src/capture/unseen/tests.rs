@@ -31,12 +31,10 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
         ("database.include.list", "d"),
         ("column.exclude.list", "d.t.hidden"),
     ]));
-    let (mut unseen, mut catalog, events, mut found) = (
-        UnloggedChanges::new(&settings, false),
-        Catalog::default(),
-        events(&settings).unwrap(),
-        Vec::new(),
-    );
+    let mut unseen = UnloggedChanges::new(&settings, false);
+    let mut catalog = Catalog::default();
+    let events = events(&settings).unwrap();
+    let mut found = Vec::new();
     for text in ["CREATE DATABASE d", "CREATE DATABASE o", TABLE, "ROWS"]
         .into_iter()
         .chain(statements.split("; "))
@@ -189,7 +187,8 @@ fn a_cascade_reaches_captured_tables_through_others() {
          top INT REFERENCES o.middle (top) ON UPDATE CASCADE)",
         STRICT,
     );
-    let (settings, top) = (test_settings(&[]), TableId::new("o", "top"));
+    let settings = test_settings(&[]);
+    let top = TableId::new("o", "top");
     let cascades = Cascades::new(&catalog, |table| Ok(table.namespace == "d"), |_| true).unwrap();
     let map = TableMap::parse(
         &[
@@ -212,7 +211,9 @@ fn a_cascade_reaches_captured_tables_through_others() {
                 .collect::<Vec<_>>(),
         )
     };
-    let (insert, update, delete) = (23, 24, 25);
+    let insert = 23;
+    let update = 24;
+    let delete = 25;
     assert_eq!(
         found(delete, 0, &[]),
         "cascaded-values nulled.middle, cascaded-rows gone, cascaded-rows gone"

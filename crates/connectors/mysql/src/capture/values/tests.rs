@@ -8,13 +8,11 @@ use crate::capture::config::test_settings;
 use crate::capture::ddl::{Sql, parse};
 
 fn converter_in(session: Sql, column: &str, key: &str) -> Converter {
-    let (mut catalog, sql) = (
-        Catalog::default(),
-        Sql {
-            text: format!("CREATE TABLE d.t (c {column}) CHARSET utf8mb4"),
-            ..session
-        },
-    );
+    let mut catalog = Catalog::default();
+    let sql = Sql {
+        text: format!("CREATE TABLE d.t (c {column}) CHARSET utf8mb4"),
+        ..session
+    };
     catalog.apply(&parse(&sql, false, false).unwrap(), None);
     let table = catalog.table(&TableId::new("d", "t")).unwrap();
     Converter::new(
@@ -38,15 +36,11 @@ fn day(year: u16, month: u8, micros: i64) -> Cell<'static> {
 
 #[test]
 fn lossy_conversions_are_reported() {
-    let (text, bytes) = (
-        |text: &str| Cell::Text(text.to_owned()),
-        |bytes: &'static [u8]| Cell::Bytes(bytes.into()),
-    );
-    let (connect, iso, double) = (
-        "time.precision.mode=connect",
-        "time.precision.mode=isostring",
-        "decimal.handling.mode=double",
-    );
+    let text = |text: &str| Cell::Text(text.to_owned());
+    let bytes = |bytes: &'static [u8]| Cell::Bytes(bytes.into());
+    let connect = "time.precision.mode=connect";
+    let iso = "time.precision.mode=isostring";
+    let double = "decimal.handling.mode=double";
     for (column, key, kept, changed, expected) in [
         (
             "BIGINT UNSIGNED",

@@ -111,7 +111,8 @@ impl Commits {
 
     /// Waits until queries see all changes sent so far. `tables` is a query for the table OIDs.
     pub(super) async fn wait(&self, session: &mut Session, tables: &str) -> Result<()> {
-        let (began, mut visible) = (Instant::now(), XidSnapshot::now(session).await?);
+        let began = Instant::now();
+        let mut visible = XidSnapshot::now(session).await?;
         let (mut hidden, horizon) = self.not_yet_visible(&visible);
         loop {
             let problem = match hidden.first() {

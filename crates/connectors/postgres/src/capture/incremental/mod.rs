@@ -143,7 +143,8 @@ impl Log for Stream<'_> {
             .iter()
             .map(|tuple| captured.values(&tuple.cells, forms, events))
             .collect::<Result<_>>()?;
-        let (database, micros) = (self.settings.database().to_owned(), now_nanos() / 1000);
+        let database = self.settings.database().to_owned();
+        let micros = now_nanos() / 1000;
         let provenance = Provenance {
             database,
             micros,

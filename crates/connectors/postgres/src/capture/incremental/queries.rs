@@ -62,10 +62,8 @@ impl ChunkReader {
         let session = match self.session.take() {
             Some(session) => session,
             None => {
-                let (mut session, limit) = (
-                    self.settings.connect().await?,
-                    self.settings.config.integer("snapshot.lock.timeout.ms"),
-                );
+                let mut session = self.settings.connect().await?;
+                let limit = self.settings.config.integer("snapshot.lock.timeout.ms");
                 session
                     .query(&format!(
                         "SET lock_timeout = {limit}; SET default_transaction_read_only = on"
@@ -128,11 +126,9 @@ impl ChunkReader {
     /// after the last commit may never be flushed. Asynchronous commits are visible before their
     /// flush, which happens within 3 × `wal_writer_delay`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
-        let (end, began, limit) = (
-            Lsn::parse(seen.text(1))?,
-            Instant::now(),
-            Duration::from_millis(3 * seen.number(2) as u64),
-        );
+        let end = Lsn::parse(seen.text(1))?;
+        let began = Instant::now();
+        let limit = Duration::from_millis(3 * seen.number(2) as u64);
         loop {
             let is_late = began.elapsed() >= limit;
             let flushed = Lsn::parse(
@@ -231,8 +227,9 @@ impl Reader for ChunkReader {
     }
 
     async fn open(&mut self, table: &TableId, (): ()) -> Result<(Definition, Self::Described)> {
-        let (name, commits, settings) =
-            (sql_name(table), self.commits.clone(), self.settings.clone());
+        let name = sql_name(table);
+        let commits = self.commits.clone();
+        let settings = self.settings.clone();
         if !catalog::is_captured(&settings, table)? {
             return Err(ConnectError::failed(format!(
                 "{table} is no longer captured"
@@ -346,11 +343,9 @@ impl Reader for ChunkReader {
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<BytesMut>> {
-        let (select, columns, mut piece) = (
-            self.select(scan),
-            selected_columns(scan),
-            ChunkRows::<BytesMut>::default(),
-        );
+        let select = self.select(scan);
+        let columns = selected_columns(scan);
+        let mut piece = ChunkRows::<BytesMut>::default();
         let session = self.session().await?;
         // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
         run_single_statement(

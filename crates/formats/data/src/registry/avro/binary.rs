@@ -128,7 +128,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn read_schemaless(&mut self, depth: usize) -> Result<Value> {
-        let (depth, mut found) = (increment_depth(depth)?, Value::Null);
+        let depth = increment_depth(depth)?;
+        let mut found = Value::Null;
         for field in SCHEMALESS_FIELDS {
             if self.input.branch(2).map_err(to_connect_error)? == 0 {
                 continue;
@@ -294,7 +295,8 @@ fn write_branch(
         .or_else(|| typed.clone().find(has_type_name))
         .or(by_field);
     let same_name = |(_, branch): &(usize, &Node)| matches!(value, Value::Struct(own) if own.schema().name == branch.schema.name);
-    let (start, mut failure) = (out.len(), None);
+    let start = out.len();
+    let mut failure = None;
     let chosen = named.or_else(|| typed.clone().find(same_name));
     for (index, branch) in chosen
         .into_iter()

@@ -47,7 +47,8 @@ struct TypeMapper<'a> {
 
 impl TypeMapper<'_> {
     fn node(&mut self, id: Id, depth: usize) -> Result<Node> {
-        let (depth, types) = (increment_depth(depth)?, self.types);
+        let depth = increment_depth(depth)?;
+        let types = self.types;
         let avro = &types[id];
         let (mut schema, shape) = match &avro.kind {
             Kind::Union(branches) => return self.union(branches, depth),
@@ -140,10 +141,8 @@ impl TypeMapper<'_> {
         }
         self.open.push(id);
         let doc = avro.named.as_ref().and_then(|named| named.doc.as_ref());
-        let (mut fields, mut docs) = (
-            IndexMap::new(),
-            Vec::from_iter(doc.map(|doc| (RECORD_DOC.to_owned(), doc))),
-        );
+        let mut fields = IndexMap::new();
+        let mut docs = Vec::from_iter(doc.map(|doc| (RECORD_DOC.to_owned(), doc)));
         for (name, field) in &record.fields {
             let mut node = self
                 .node(field.id, depth)
@@ -203,7 +202,8 @@ impl TypeMapper<'_> {
     }
 
     fn union(&mut self, ids: &[Id], depth: usize) -> Result<Node> {
-        let (mut branches, mut fields) = (Vec::new(), Vec::<Field>::new());
+        let mut branches = Vec::new();
+        let mut fields = Vec::<Field>::new();
         for &id in ids {
             if matches!(self.types[id].kind, Kind::Null) {
                 branches.push(None);

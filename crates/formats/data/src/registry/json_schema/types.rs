@@ -108,7 +108,8 @@ impl<'a> Reader<'a> {
     }
 
     fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {
-        let (json, depth) = (place.json, self.deeper(depth)?);
+        let json = place.json;
+        let depth = self.deeper(depth)?;
         let types: Vec<&str> = json["type"]
             .as_str()
             .into_iter()
@@ -164,7 +165,8 @@ impl<'a> Reader<'a> {
         if json.get("allOf").is_some() {
             let ty = self.narrow_type(&[place], schema.ty.clone(), depth)?;
             if ty != schema.ty {
-                (schema.ty, schema.default) = (ty, None);
+                schema.ty = ty;
+                schema.default = None;
             }
         }
         self.copy_metadata(json, &mut schema)?;
@@ -301,7 +303,8 @@ impl<'a> Reader<'a> {
         let ty = self.narrow_type(places, ty, depth)?;
         if ty != schema.ty {
             // Clear the default so that it is parsed again with the merged fields.
-            (schema.ty, schema.default) = (ty, None);
+            schema.ty = ty;
+            schema.default = None;
             self.copy_metadata(last.json, &mut schema)?;
         }
         Ok(schema)

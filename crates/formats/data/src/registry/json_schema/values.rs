@@ -208,7 +208,8 @@ impl Reader {
                 .count(),
         };
         branches.shared_sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
-        let (before, mut best) = (self.dropped, None::<(usize, usize, Value)>);
+        let before = self.dropped;
+        let mut best = None::<(usize, usize, Value)>;
         for (index, branch) in branches {
             if best.as_ref().is_some_and(|(dropped, best, _)| {
                 *dropped == 0 || known(&branch.schema) < known(&schema.fields()[*best].schema)

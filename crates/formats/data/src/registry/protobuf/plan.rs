@@ -54,14 +54,12 @@ impl ValueCodec for ProtobufValueCodec {
     }
 
     fn write(&self, value: &Value, out: &mut Vec<u8>, tell: WarnFn<'_>) -> Result<()> {
-        let (writer, start) = (
-            Writer {
-                types: &self.types,
-                options: self.options,
-                tell,
-            },
-            out.len(),
-        );
+        let writer = Writer {
+            types: &self.types,
+            options: self.options,
+            tell,
+        };
+        let start = out.len();
         writer
             .content(&self.root, Kind::Message(0), value, out)
             .inspect_err(|_| out.truncate(start))

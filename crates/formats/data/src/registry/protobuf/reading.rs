@@ -108,7 +108,8 @@ impl<'a> Reader<'a> {
         mapping: &FieldMapping,
         own: OccurrenceRange,
     ) -> Result<Value> {
-        let (types, node) = (self.types, &mapping.node);
+        let types = self.types;
+        let node = &mapping.node;
         match member.kind {
             Kind::Message(index) if mapping.is_map => {
                 let entries = own.map(|at| {
@@ -239,7 +240,8 @@ impl<'a> Reader<'a> {
                 Some(((int(1)? * 60 + int(2)?) * 60 + int(3)?) * 1000 + milliseconds(4)?)
             }
             _ => {
-                let (seconds, rest) = (integer(1, Scalar::Int64)?, milliseconds(2)?);
+                let seconds = integer(1, Scalar::Int64)?;
+                let rest = milliseconds(2)?;
                 seconds
                     .checked_mul(1000)
                     .and_then(|ms| ms.checked_add(rest))

@@ -121,10 +121,8 @@ fn an_unsigned_overflow_warns_once_and_round_trips() {
         ),
     ];
     for (field, head, number, name) in cases {
-        let (rig, record) = (
-            Fixture::new(&format!("syntax = 'proto3'; message M {{ {field} }}")),
-            [head, number].concat(),
-        );
+        let rig = Fixture::new(&format!("syntax = 'proto3'; message M {{ {field} }}"));
+        let record = [head, number].concat();
         for _ in 0..2 {
             assert_eq!(
                 rig.write(&rig.read(&record).expect("read")).as_ref(),
@@ -282,15 +280,13 @@ fn values_and_json_agree_on_any_order_of_fields() {
         message N { optional int32 x = 1; repeated int32 y = 2; map<int32, int32> z = 3; }";
     let parsed =
         ottla_schema::parse(SchemaType::Protobuf, text, &[], Strictness::New).expect("a schema");
-    let (rig, codec) = (
-        Fixture::new(text),
-        parsed
-            .codec(&CodecOptions {
-                plain_json: true,
-                ..CodecOptions::default()
-            })
-            .expect("a codec"),
-    );
+    let rig = Fixture::new(text);
+    let codec = parsed
+        .codec(&CodecOptions {
+            plain_json: true,
+            ..CodecOptions::default()
+        })
+        .expect("a codec");
     let fields: Vec<&[u8]> = vec![
         b"\x08\0",
         b"\x08\x83\x80\x80\x80\x10",

@@ -166,15 +166,13 @@ impl ProtoFileBuilder {
         let taken = members
             .filter_map(|field| field_tag(&field.schema))
             .collect();
-        let (mut message, mut body) = (
-            MessageBuilder {
-                taken,
-                last: 0,
-                nested: IndexMap::new(),
-                depth: increment_depth(depth)?,
-            },
-            String::new(),
-        );
+        let mut message = MessageBuilder {
+            taken,
+            last: 0,
+            nested: IndexMap::new(),
+            depth: increment_depth(depth)?,
+        };
+        let mut body = String::new();
         for field in fields {
             if is_oneof(&field.schema) {
                 body += &format!("oneof {} {{\n", self.simple_name(&field.schema)?);
@@ -201,7 +199,8 @@ impl ProtoFileBuilder {
         field: &Field,
         is_member: bool,
     ) -> Result<String> {
-        let (name, number) = (self.identifier(&field.name)?, message.number(&field.schema));
+        let name = self.identifier(&field.name)?;
+        let number = message.number(&field.schema);
         let (label, schema) = match &field.schema.ty {
             Type::Array(items) if matches!(items.ty, Type::Array(_) | Type::Map(..)) => {
                 return Err(ConnectError::failed(format!(

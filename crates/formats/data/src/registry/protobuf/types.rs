@@ -133,12 +133,15 @@ impl TypeMapper<'_> {
         members.shared_sort_by_key(|(_, member)| {
             (member.oneof.unwrap_or(usize::MAX), member.position)
         });
-        let (mut mappings, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
+        let mut mappings = Vec::new();
+        let mut slots = IndexMap::new();
+        let mut fields = Vec::new();
         for (slot, group) in members
             .chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof)
             .enumerate()
         {
-            let (mut own, mut indexes) = (Vec::new(), IndexMap::new());
+            let mut own = Vec::new();
+            let mut indexes = IndexMap::new();
             for (choice, &(index, member)) in group.iter().enumerate() {
                 let (schema, mapping) = self.field(message, member, slot, choice)?;
                 own.push(Field::new(&member.name, schema));
@@ -188,7 +191,8 @@ impl TypeMapper<'_> {
                 .find(|param| param.0 == key)
                 .map(|param| param.1.as_str())
         };
-        let (types, options) = (self.types, self.options);
+        let types = self.types;
+        let options = self.options;
         let index = match member.kind {
             Kind::Scalar(scalar) => {
                 return Ok((

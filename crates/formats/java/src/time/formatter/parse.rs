@@ -20,7 +20,8 @@ pub struct ParsedFields {
 
 impl DateTimeFormatter {
     pub fn parse(&self, text: &str) -> Result<ParsedFields, String> {
-        let (mut parsed, mut rest) = (ParsedFields::default(), text);
+        let mut parsed = ParsedFields::default();
+        let mut rest = text;
         let is_read = parsed.read_all(&self.0, &mut rest).is_some();
         if !is_read || !rest.is_empty() {
             let index = text[..text.len() - rest.len()].encode_utf16().count();
@@ -77,9 +78,11 @@ impl ParsedFields {
                 *rest = after;
             }
             Part::Optional(parts) => {
-                let (mut attempt, mut after) = (self.clone(), *rest);
+                let mut attempt = self.clone();
+                let mut after = *rest;
                 if attempt.read_all(parts, &mut after).is_some() {
-                    (*self, *rest) = (attempt, after);
+                    *self = attempt;
+                    *rest = after;
                 }
             }
         }
@@ -248,11 +251,9 @@ impl ParsedFields {
     /// month and year. Here a day overrides a weekday, and a weekday with only a month or year is
     /// rejected.
     fn partial_date(&self) -> Result<i64, String> {
-        let (year, month, day) = (
-            self.year().unwrap_or(1970),
-            self.get(Field::Month).unwrap_or(1),
-            self.get(Field::Day).unwrap_or(1),
-        );
+        let year = self.year().unwrap_or(1970);
+        let month = self.get(Field::Month).unwrap_or(1);
+        let day = self.get(Field::Day).unwrap_or(1);
         let days = match self.get(Field::DayOfYear) {
             Some(366) => {
                 return Err("Leap day cannot be parsed without supplying the year field".to_owned());

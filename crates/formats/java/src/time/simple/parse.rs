@@ -12,7 +12,8 @@ impl SimpleDateFormat {
     /// Parses a timestamp at the start of `text`, defaulting to UTC. As in Java, trailing text is
     /// ignored, and out-of-range fields roll over: month 13 is January of the next year.
     pub fn parse(&self, text: &str) -> Option<i64> {
-        let (mut rest, mut fields) = (text, ParsedFields::default());
+        let mut rest = text;
+        let mut fields = ParsedFields::default();
         // Two-digit years map to the 100-year window starting 80 years ago. The boundary year can
         // fall at either end, depending on the date.
         let mut not_before = None;
@@ -96,7 +97,8 @@ impl ParsedFields {
 
     /// Returns the combined position of two fields that apply only if both are present.
     fn joint_position(&self, one: Field, other: Field) -> usize {
-        let (one, other) = (self.place(one), self.place(other));
+        let one = self.place(one);
+        let other = self.place(other);
         if one.min(other) == 0 {
             0
         } else {
@@ -152,7 +154,8 @@ impl ParsedFields {
         } else {
             year
         };
-        let (month, day_field) = (self.or(Field::Month, 1), self.day_field());
+        let month = self.or(Field::Month, 1);
+        let day_field = self.day_field();
         let days_in = |calendar: Calendar| match day_field {
             Field::Day => calendar.epoch_day(year, month, self.or(Field::Day, 1)),
             Field::DayOfYear => calendar.epoch_day(year, 1, self.or(Field::DayOfYear, 1)),
@@ -223,7 +226,9 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     })?;
     let signed = rest[..end].trim_start_matches([' ', '\t']);
     let unsigned = signed.strip_prefix('-').unwrap_or(signed);
-    let (mut value, mut length, mut after) = (0_i64, 0, unsigned);
+    let mut value = 0_i64;
+    let mut length = 0;
+    let mut after = unsigned;
     for character in unsigned.chars() {
         let Some(digit) = digit_value(character) else {
             break;

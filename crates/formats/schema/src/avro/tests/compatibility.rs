@@ -13,10 +13,8 @@ fn compare(reader: &str, writer: &str) -> Vec<Incompatibility> {
 
 #[test]
 fn each_incompatibility_has_its_error_type() {
-    let (a, ab) = (
-        "{'type':'enum','name':'E','symbols':['A']}",
-        "{'type':'enum','name':'E','symbols':['A','B']}",
-    );
+    let a = "{'type':'enum','name':'E','symbols':['A']}";
+    let ab = "{'type':'enum','name':'E','symbols':['A','B']}";
     let cases: [(&str, &str, &[&str]); 9] = [
         ("'double'", "['int','float']", &[]),
         ("'int'", "'long'", &["TYPE_MISMATCH"]),

@@ -112,10 +112,8 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         ),
     ];
     for (field_type, bytes, avro_text, plain_text) in cases {
-        let (avro, plain) = (
-            codec(&single_field_schema(field_type), false),
-            codec(&single_field_schema(field_type), true),
-        );
+        let avro = codec(&single_field_schema(field_type), false);
+        let plain = codec(&single_field_schema(field_type), true);
         let [avro_text, plain_text] =
             [avro_text, plain_text].map(|text| to_double_quotes(&format!("{{'v':{text}}}")));
         assert_eq!(
@@ -149,10 +147,8 @@ fn top_level_bytes_omit_the_length_and_unions_the_branch_name() {
 
 #[test]
 fn a_map_is_printed_in_the_order_of_java() {
-    let (map, bytes) = (
-        "{'type':'map','values':'int'}",
-        b"\x06\x02c\x02\x02b\x04\x02a\x06\x00",
-    );
+    let map = "{'type':'map','values':'int'}";
+    let bytes = b"\x06\x02c\x02\x02b\x04\x02a\x06\x00";
     assert_eq!(
         decode(&*codec(map, false), bytes).unwrap(),
         to_double_quotes("{'a':3,'b':2,'c':1}")

@@ -82,7 +82,8 @@ fn json_is_read_and_printed_as_jackson_does() {
             .contains(&&*needs)
             .then(|| doubles.replace('\u{fffd}', "?"));
         assert_eq!(crate::avro::strip_comments(&text), expected, "{line}");
-        let (mut record, mut printed) = (Vec::new(), Vec::new());
+        let mut record = Vec::new();
+        let mut printed = Vec::new();
         let outcome = strings
             .encode(&text, &mut record)
             .and_then(|()| strings.decode(&[], &record, &mut printed));

@@ -98,10 +98,8 @@ impl<'a> Comparison<'a> {
             }
         }
         for name in self.names(&old.dependent_required, Some(&new.dependent_required))? {
-            let (old, new) = (
-                old.dependent_required.get(name),
-                new.dependent_required.get(name),
-            );
+            let old = old.dependent_required.get(name);
+            let new = new.dependent_required.get(name);
             self.spend(old.map_or(0, |names| names.len() / 16))?;
             if let Some(Change(kind, harm)) = assertions::dependency_change(old, new) {
                 self.record_change(out, PathStep::Name("dependencies", name), kind, harm);
@@ -328,10 +326,8 @@ impl<'a> Comparison<'a> {
             new.additional,
             content.additional_kinds,
         )?;
-        let (old_rule, new_rule) = (
-            unevaluated_rule(self.old, old),
-            unevaluated_rule(self.new, new),
-        );
+        let old_rule = unevaluated_rule(self.old, old);
+        let new_rule = unevaluated_rule(self.new, new);
         let (step, [_, _, narrowed, extended]) = (
             PathStep::Keyword(content.unevaluated),
             content.unevaluated_kinds,
@@ -363,7 +359,8 @@ impl<'a> Comparison<'a> {
         new: AdditionalRule,
         kinds: [&'static str; 4],
     ) -> Result<(), SchemaError> {
-        let (step, [allowed, forbidden, narrowed, extended]) = (PathStep::Keyword(keyword), kinds);
+        let step = PathStep::Keyword(keyword);
+        let [allowed, forbidden, narrowed, extended] = kinds;
         match (old, new) {
             (AdditionalRule::Matching(old), AdditionalRule::Matching(new)) => {
                 _ = self.compare_children(out, step, old, new)?

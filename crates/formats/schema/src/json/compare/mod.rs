@@ -327,7 +327,8 @@ impl<'a> Comparison<'a> {
                 Breakage::None,
             );
         }
-        let (old_count, new_count) = (old.members.len(), new.members.len());
+        let old_count = old.members.len();
+        let new_count = new.members.len();
         match (old.criterion, new.criterion) {
             _ if old_count == new_count => {}
             (_, Combinator::All) if old_count < new_count => {

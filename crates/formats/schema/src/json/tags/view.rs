@@ -160,7 +160,8 @@ impl<'a> ViewBuilder<'a> {
     }
 
     fn rank(&self, view: SubschemaView<'a>, references: usize) -> ViewResult<SortKey<'a>> {
-        let (json, mut rank) = (view.json, SortKey::default());
+        let json = view.json;
+        let mut rank = SortKey::default();
         for (annotation, keyword) in rank
             .annotations
             .iter_mut()
@@ -180,7 +181,8 @@ impl<'a> ViewBuilder<'a> {
                 "array"
             }
             ViewKind::Combined(criterion, members) => {
-                (rank.criterion, inner) = (criterion, members);
+                rank.criterion = criterion;
+                inner = members;
                 "combined"
             }
             ViewKind::Conditional => {

@@ -277,10 +277,8 @@ impl<'a> Builder<'a> {
             None => None,
         };
         kind.ok_or_else(|| {
-            let (kind, owner) = (
-                field.kind.to_string(),
-                &self.types.messages[place.owner].full_name,
-            );
+            let kind = field.kind.to_string();
+            let owner = &self.types.messages[place.owner].full_name;
             SchemaError::Invalid(format!(
                 "Could not resolve type: {} (in {})",
                 kind.escape_debug(),
@@ -290,10 +288,8 @@ impl<'a> Builder<'a> {
     }
 
     fn member(&self, place: FieldScope, field: &Field, kind: Kind) -> BuildResult<Member> {
-        let (owner, features) = (
-            &self.types.messages[place.owner],
-            place.features.of_field(field),
-        );
+        let owner = &self.types.messages[place.owner];
+        let features = place.features.of_field(field);
         let is_reserved =
             (19_000..20_000).contains(&field.number) && self.purpose != OutputFormat::Values;
         if !(1..=MAX_FIELD_NUMBER).contains(&field.number) || is_reserved {
@@ -416,7 +412,8 @@ impl<'a> Builder<'a> {
 
     /// Builds the extension field `own`. Also returns the index of the extended message.
     fn extension(&mut self, own: Scope) -> BuildResult<Option<(usize, Member)>> {
-        let (node, scope) = (self.names.node(own), self.names.outer(own));
+        let node = self.names.node(own);
+        let scope = self.names.outer(own);
         let Some(field) = node.extension else {
             return Ok(None);
         };
@@ -541,7 +538,8 @@ fn index_members(message: &mut MessageType) {
 }
 
 fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> BuildResult<EnumType> {
-    let (mut numbers, mut first_names) = (IndexMap::new(), HashMap::new());
+    let mut numbers = IndexMap::new();
+    let mut first_names = HashMap::new();
     for (index, constant) in enumeration.constants.iter().enumerate() {
         if constant.name.is_empty()
             || numbers

@@ -106,7 +106,8 @@ impl Writer<'_> {
             if let Some(oneof) = member.oneof
                 && let Some(other) = oneofs.insert(oneof, index).filter(|other| *other != index)
             {
-                let (other, oneof) = (&message.members[other].name, &message.oneofs[oneof]);
+                let other = &message.members[other].name;
+                let oneof = &message.oneofs[oneof];
                 return Err(Fault::new(format!(
                     "{other} and {} are both in the oneof {oneof}",
                     member.name
@@ -168,7 +169,8 @@ impl Writer<'_> {
         json: Json<'_>,
         depth: usize,
     ) -> CodecResult {
-        let (key_kind, value) = (entry.standard(1)?.kind, entry.standard(2)?);
+        let key_kind = entry.standard(1)?.kind;
+        let value = entry.standard(2)?;
         encode_key(1, key_kind.wire_type(), self.out);
         self.text(key_kind, key).ok_or_else(|| {
             Fault::new(format!("expected {} as the key", self.expected(key_kind)))

@@ -56,7 +56,9 @@ pub fn warning(fields: &str, advice: &str) -> String {
 
 /// Lists the possible group fields reachable from a message, or `None` if there are none.
 pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<String> {
-    let (mut seen, mut open, mut fields) = (HashSet::from([message]), vec![message], Vec::new());
+    let mut seen = HashSet::from([message]);
+    let mut open = vec![message];
+    let mut fields = Vec::new();
     while let Some(message) = open.pop().map(|index| &types.messages[index]) {
         for member in &message.members {
             if member.was_group == GroupLikelihood::Possibly {

@@ -154,7 +154,8 @@ impl Codec for ProtobufCodec {
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let (message, start) = (&self.types.messages[self.chosen], out.len());
+        let message = &self.types.messages[self.chosen];
+        let start = out.len();
         from_json::write(&self.types, message, json, out).map_err(|fault| {
             out.truncate(start);
             fault.into_error(message.name())

@@ -48,7 +48,8 @@ impl<'a> Occurrences<'a> {
         message: &MessageType,
         parts: OccurrenceRange,
     ) -> CodecResult<OccurrenceRange> {
-        let (start, mut in_oneofs) = (self.stack.len(), 0_usize);
+        let start = self.stack.len();
+        let mut in_oneofs = 0_usize;
         for part in parts {
             let mut bytes = self.raw(part).message().unwrap_or_default();
             while !bytes.is_empty() {

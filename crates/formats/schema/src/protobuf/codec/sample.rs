@@ -12,8 +12,10 @@ pub fn sample(types: &Types) -> Vec<u8> {
 }
 
 fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> Vec<u8> {
-    let (message, path) = (&types.messages[index], [parents, &[index]].concat());
-    let (mut bytes, mut oneofs) = (Vec::new(), Vec::new());
+    let message = &types.messages[index];
+    let path = [parents, &[index]].concat();
+    let mut bytes = Vec::new();
+    let mut oneofs = Vec::new();
     for member in message
         .members
         .iter()

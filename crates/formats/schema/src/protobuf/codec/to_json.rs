@@ -275,7 +275,8 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> CodecResult {
-        let (fields, key) = (self.found.open(entry, at..at + 1)?, entry.standard(1)?);
+        let fields = self.found.open(entry, at..at + 1)?;
+        let key = entry.standard(1)?;
         let key = match key.kind {
             Kind::Scalar(scalar) if !key.is_list => {
                 Some(scalar.read(self.found.last(key, self.found.of(entry, &fields, key))?)?)
@@ -422,7 +423,8 @@ impl<'a> Printer<'a, '_> {
         }
         self.put("{\"@type\":");
         self.string(url);
-        let (types, content) = (self.types, self.found.push(bytes));
+        let types = self.types;
+        let content = self.found.push(bytes);
         match types.resolve_type_url(url) {
             Ok(message) if message.well_known.is_some() => {
                 self.put(",\"value\":");

@@ -141,10 +141,8 @@ fn features_that_break_readers_are_incompatible() {
             .map(|found| found.kind)
             .collect()
     };
-    let (delimited, required) = (
-        "M m = 1 [features.message_encoding = DELIMITED];",
-        "M m = 1 [features.field_presence = LEGACY_REQUIRED];",
-    );
+    let delimited = "M m = 1 [features.message_encoding = DELIMITED];";
+    let required = "M m = 1 [features.field_presence = LEGACY_REQUIRED];";
     assert_eq!(kinds(delimited, "M m = 1;"), ["FIELD_KIND_CHANGED"]);
     assert_eq!(kinds(required, ""), ["REQUIRED_FIELD_ADDED"]);
     assert_eq!(kinds("", required), ["REQUIRED_FIELD_REMOVED"]);

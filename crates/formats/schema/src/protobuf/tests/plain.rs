@@ -70,7 +70,8 @@ fn unknown_fields_are_counted_at_every_level() {
     let schema = parse(
         "message M { optional M m = 1; } extend M { optional int32 a = 2; optional bool b = 2; }",
     );
-    let (bytes, mut json) = ([0x10, 1, 0x0a, 4, 0x1b, 8, 1, 0x1c], Vec::new());
+    let bytes = [0x10, 1, 0x0a, 4, 0x1b, 8, 1, 0x1c];
+    let mut json = Vec::new();
     assert_eq!(
         plain_json_codec(&*schema).decode_counting(&[], &bytes, &mut json),
         Ok(2)
@@ -81,10 +82,8 @@ fn unknown_fields_are_counted_at_every_level() {
 #[test]
 fn an_any_of_an_unknown_type_keeps_its_bytes() {
     let schema = proto3("message M { string id = 1; google.protobuf.Any data = 2; }");
-    let (bytes, json) = (
-        b"\x0a\x01x\x12\x0c\x0a\x06t/a.Bc\x12\x02\x08\x01",
-        r#"{"id":"x","data":{"@type":"t/a.Bc","@value":"CAE="}}"#,
-    );
+    let bytes = b"\x0a\x01x\x12\x0c\x0a\x06t/a.Bc\x12\x02\x08\x01";
+    let json = r#"{"id":"x","data":{"@type":"t/a.Bc","@value":"CAE="}}"#;
     assert_eq!(
         decode_to_json(&*plain_json_codec(&*schema), bytes).unwrap(),
         json
@@ -111,11 +110,9 @@ fn an_any_of_an_unknown_type_keeps_its_bytes() {
 #[test]
 fn a_group_is_read_with_the_text_of_its_descriptor() {
     let file = compiled_file(include_bytes!("compiled/group.binpb"));
-    let (descriptor, bytes, json) = (
-        parse(&STANDARD.encode(file.encode_to_vec())),
-        [0x0b, 8, 7, 0x0c],
-        r#"{"g":{"x":7}}"#,
-    );
+    let descriptor = parse(&STANDARD.encode(file.encode_to_vec()));
+    let bytes = [0x0b, 8, 7, 0x0c];
+    let json = r#"{"g":{"x":7}}"#;
     assert_eq!(
         encode_json(&*plain_json_codec(&*descriptor), json).unwrap(),
         bytes
@@ -174,8 +171,11 @@ fn record() -> impl Strategy<Value = Value> {
         any::<Option<bool>>(),
     );
     let flat = (integers, lists, others, any::<Option<i8>>()).prop_map(|((a, b, c, x), (g, h), (d, e, f, k), n)| {
-        let (b, x, e) = (b.map(|b| b.to_string()), x.map(|x| x.to_string()), e.map(|e| STANDARD.encode(e)));
-        let (h, n): (Vec<String>, _) = (h.iter().map(u64::to_string).collect(), n.map(|n| f64::from(n) / 4.0));
+        let b = b.map(|b| b.to_string());
+        let x = x.map(|x| x.to_string());
+        let e = e.map(|e| STANDARD.encode(e));
+        let h: Vec<String> = h.iter().map(u64::to_string).collect();
+        let n = n.map(|n| f64::from(n) / 4.0);
         json!({"a": a, "b": b, "c": c, "d": d, "e": e, "f": f, "g": g, "h": h, "j": [], "k": k, "n": n, "[x]": x})
     });
     let nested = flat.prop_recursive(3, 12, 4, |inner| {
@@ -189,7 +189,8 @@ fn record() -> impl Strategy<Value = Value> {
                 own["i"] = i.map_or(Value::Null, |m| json!({ "m": m }));
                 own["j"] = j.into();
                 if let Some(l) = l {
-                    (own["k"], own["l"]) = (Value::Null, l);
+                    own["k"] = Value::Null;
+                    own["l"] = l;
                 }
                 own
             })

@@ -250,7 +250,8 @@ pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, F
         ));
     }
     let partition = partition!(response, responses);
-    let (diverging, snapshot) = (&partition.diverging_epoch, &partition.snapshot_id);
+    let diverging = &partition.diverging_epoch;
+    let snapshot = &partition.snapshot_id;
     let content = if snapshot.epoch >= 0 && snapshot.end_offset >= 0 {
         FetchedContent::Snapshot(SnapshotId {
             end_offset: snapshot.end_offset,
@@ -374,7 +375,8 @@ pub(super) fn remove_voter_request(
     options: &PeerOptions,
     voter: ReplicaKey,
 ) -> RemoveRaftVoterRequest {
-    let (voter_id, voter_directory_id) = (voter.id, voter.directory_id);
+    let voter_id = voter.id;
+    let voter_directory_id = voter.directory_id;
     RemoveRaftVoterRequest {
         cluster_id: Some(options.cluster_id.clone()),
         voter_id,

@@ -209,7 +209,8 @@ impl QuorumThread {
             }
             Err(error) => {
                 tracing::error!(%error, ?asked, "the metadata log cannot be read for another replica");
-                let (epoch, leader_id) = (self.engine.epoch(), self.engine.leader_id());
+                let epoch = self.engine.epoch();
+                let leader_id = self.engine.leader_id();
                 let content = FetchedContent::Records(Default::default());
                 Ok(FetchAnswer {
                     error: ErrorCode::UnknownServerError,

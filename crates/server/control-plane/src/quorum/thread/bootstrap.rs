@@ -179,7 +179,8 @@ impl QuorumThread {
         if now >= wait.next_request_ms {
             wait.next_request_ms =
                 now + (self.election_timeout.as_millis() as u64).max(self.retry_backoff_ms);
-            let (epoch, candidate) = (self.engine.epoch(), self.engine.local());
+            let epoch = self.engine.epoch();
+            let candidate = self.engine.local();
             for voter in voters {
                 self.notify(
                     voter,

@@ -238,7 +238,8 @@ impl QuorumThread {
             }
         };
         let update = leader_event(self.fetching.asked, asked.epoch, &answer);
-        let (has_failed, high_watermark) = (answer.error.is_error(), answer.high_watermark);
+        let has_failed = answer.error.is_error();
+        let high_watermark = answer.high_watermark;
         self.fetching.search.record_response(has_failed);
         if has_failed {
             // Let the broker try too, so that it fails with the same cause.

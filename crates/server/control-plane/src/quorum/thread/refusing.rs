@@ -17,11 +17,9 @@ use crate::quorum::{QuorumError, sole_node};
 impl QuorumThread {
     /// Stops following the leader, and logs an error.
     pub(super) fn refuse_leader(&mut self) -> Result<(), QuorumError> {
-        let (leader, epoch, offset) = (
-            self.engine.leader_id().unwrap_or(-1),
-            self.engine.epoch(),
-            self.engine.committed_offset(),
-        );
+        let leader = self.engine.leader_id().unwrap_or(-1);
+        let epoch = self.engine.epoch();
+        let offset = self.engine.committed_offset();
         tracing::error!(
             "node {leader} leads the quorum in epoch {epoch} without the metadata that is \
              committed up to offset {offset}, so this node keeps its log and does not follow it; \
@@ -90,7 +88,8 @@ impl QuorumThread {
         {
             return Ok(false);
         }
-        let (mut own, newest) = (RecoveredMetadata::new(), self.snapshots.range()?.latest);
+        let mut own = RecoveredMetadata::new();
+        let newest = self.snapshots.range()?.latest;
         if let Some(id) = newest {
             own.load_snapshot(&self.snapshots, id)?;
         }

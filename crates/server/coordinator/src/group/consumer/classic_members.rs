@@ -346,7 +346,8 @@ impl GroupShard {
             assignment: subscription::encode_assignment(&assignment, version),
             ..SyncGroupResponse::default()
         };
-        let (group_id, member_id) = (request.group_id.clone(), request.member_id.clone());
+        let group_id = request.group_id.clone();
+        let member_id = request.member_id.clone();
         self.schedule_session(now, &group_id, &member_id, session_timeout_ms);
         self.timers.cancel(&TimerKey::ClassicSync {
             group_id,

@@ -291,7 +291,9 @@ impl GroupShard {
         update: &MemberUpdate<'_>,
         effects: &mut Effects,
     ) -> Result<GroupUpdate, GroupError> {
-        let (group_id, old, new) = (group.group_id(), update.old, &update.new);
+        let group_id = group.group_id();
+        let old = update.old;
+        let new = &update.new;
         let names_changed = old != new && old.subscribed_topic_names != new.subscribed_topic_names;
         if old != new {
             effects
@@ -380,7 +382,8 @@ impl GroupShard {
         group_update: &GroupUpdate,
         effects: &mut Effects,
     ) -> Result<(i32, TopicPartitions), GroupError> {
-        let (group_id, new) = (group.group_id(), &update.new);
+        let group_id = group.group_id();
+        let new = &update.new;
         let interval_ms = self.consumer_assignment_interval_ms(group_id);
         if !group
             .common

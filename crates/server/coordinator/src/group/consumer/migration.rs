@@ -325,8 +325,8 @@ impl GroupShard {
                 else {
                     continue;
                 };
-                let (rebalance_timeout_ms, session_timeout_ms) =
-                    (member.rebalance_timeout_ms, member.session_timeout_ms);
+                let rebalance_timeout_ms = member.rebalance_timeout_ms;
+                let session_timeout_ms = member.session_timeout_ms;
                 group.update_member(
                     &member_id,
                     protocols,

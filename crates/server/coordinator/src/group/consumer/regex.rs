@@ -223,8 +223,8 @@ impl GroupShard {
                 .records
                 .push(records::regular_expression(group_id, regex, resolved));
         }
-        let (old_hash, group_epoch) =
-            (group.common.metadata_hash(), group.common.group_epoch() + 1);
+        let old_hash = group.common.metadata_hash();
+        let group_epoch = group.common.group_epoch() + 1;
         let hash = self.topics.group_hash(topics.names());
         if changed || hash != old_hash {
             effects

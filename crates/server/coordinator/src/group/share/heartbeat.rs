@@ -430,7 +430,8 @@ impl GroupShard {
 
 /// Checks a member's epoch. It may be one epoch behind if the last response was lost.
 fn check_epoch(member: &ShareGroupMember, received: i32) -> Result<(), GroupError> {
-    let (known, previous) = (member.member_epoch, member.previous_member_epoch);
+    let known = member.member_epoch;
+    let previous = member.previous_member_epoch;
     let fenced = |message: String| Err(GroupError::new(ErrorCode::FencedMemberEpoch, message));
     if received == 0 {
         return Ok(());

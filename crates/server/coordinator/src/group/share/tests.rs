@@ -264,7 +264,8 @@ fn group_state_survives_restart() {
     it.settle("a", &["t"]);
     it.settle("b", &["t", "u"]);
     let restarted = it.restarted();
-    let (before, after) = (it.group(), restarted.share_group("g").expect("the group"));
+    let before = it.group();
+    let after = restarted.share_group("g").expect("the group");
     assert_eq!(
         before.members().collect::<Vec<_>>(),
         after.members().collect::<Vec<_>>()

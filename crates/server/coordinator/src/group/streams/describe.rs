@@ -71,10 +71,8 @@ pub fn update_topology_description(
 ) -> Result<(), StreamsError> {
     let group = shard.streams_group_mut(&request.group_id)?;
     group.member(&request.member_id)?;
-    let (sent, current) = (
-        request.topology_epoch,
-        group.topology().map_or(-1, |topology| topology.epoch),
-    );
+    let sent = request.topology_epoch;
+    let current = group.topology().map_or(-1, |topology| topology.epoch);
     if sent != current {
         let message = format!(
             "Topology epoch {sent} does not match the group's current topology epoch {current}."

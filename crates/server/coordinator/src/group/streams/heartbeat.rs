@@ -978,7 +978,8 @@ fn compute_target(
     configured: &ConfiguredTopology,
     assignment_configs: &BTreeMap<String, String>,
 ) -> Option<BTreeMap<String, Tasks>> {
-    let (mut members, mut hints) = (BTreeMap::new(), BTreeMap::new());
+    let mut members = BTreeMap::new();
+    let mut hints = BTreeMap::new();
     for member in group.members_after_update(updated) {
         let id = &member.member_id;
         members.insert(

@@ -49,7 +49,8 @@ pub(super) fn joining_member(
     max_size: usize,
     records: &mut Vec<GroupRecord>,
 ) -> Result<StreamsGroupMember, StreamsError> {
-    let (group_id, member_id) = (&group.group_id, &request.member_id);
+    let group_id = &group.group_id;
+    let member_id = &request.member_id;
     let Some((instance, old)) = request
         .instance_id
         .as_ref()

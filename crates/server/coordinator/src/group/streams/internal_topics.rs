@@ -273,7 +273,8 @@ fn repartition_counts(
         .map(|topic| (topic.name.clone(), topic.partitions))
         .collect_map();
     loop {
-        let (mut progress, mut open) = (false, false);
+        let mut progress = false;
+        let mut open = false;
         for subtopology in topology.subtopologies.values() {
             for sink in &subtopology.repartition_sink_topics {
                 if counts.contains_key(sink) {

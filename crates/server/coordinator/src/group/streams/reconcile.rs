@@ -81,7 +81,8 @@ fn next_assignment(
     current: &dyn CurrentTasks,
 ) -> StreamsGroupMember {
     let process = member.process_id.as_str();
-    let (has, has_active) = (&member.assigned, member.assigned.active_sets());
+    let has = &member.assigned;
+    let has_active = member.assigned.active_sets();
     let neighbour_has_copy = |id: &str, partition: i32| {
         (current.is_standby_in(id, partition, process) && !contains(&has.standby, id, partition))
             || (current.is_warmup_in(id, partition, process)

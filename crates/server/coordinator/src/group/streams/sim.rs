@@ -147,17 +147,16 @@ impl Sim {
         self.started += 1;
         let client = &mut self.clients[at];
         send(&mut self.h, client.leaving(-2));
-        (client.id, client.epoch, client.owned) =
-            (format!("m{}", self.started), 0, Default::default());
+        client.id = format!("m{}", self.started);
+        client.epoch = 0;
+        client.owned = Default::default();
     }
 
     fn beat(&mut self, at: usize) -> ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse {
         let mut request = self.clients[at].request();
         // Sometimes report leftover state for a task that no longer exists.
-        let (partition, offset) = (
-            self.random.below(TASKS as u64 + 1) as i32,
-            self.random.below(100) as i64,
-        );
+        let partition = self.random.below(TASKS as u64 + 1) as i32;
+        let offset = self.random.below(100) as i64;
         request.task_offsets = Some(vec![TaskOffset {
             subtopology_id: "0".to_owned(),
             partition,

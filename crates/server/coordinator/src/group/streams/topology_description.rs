@@ -69,10 +69,8 @@ impl Description {
             });
         }
         for store in description.global_stores {
-            let (source, processor) = (
-                normalize_node(store.source)?,
-                normalize_node(store.processor)?,
-            );
+            let source = normalize_node(store.source)?;
+            let processor = normalize_node(store.processor)?;
             if (source.node_type, processor.node_type) != (SOURCE, PROCESSOR) {
                 return Err(invalid(
                     "Global store must be composed of a source and a processor node.",

@@ -64,7 +64,8 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
         ("0002000167", group.as_str()),
         ("000100016700017400000000", offset),
     ] {
-        let (key, value) = (unhex(key), unhex(value));
+        let key = unhex(key);
+        let value = unhex(value);
         let record = GroupRecord::decode(key.clone(), Some(value.clone()))
             .expect("readable")
             .expect("of a known type");

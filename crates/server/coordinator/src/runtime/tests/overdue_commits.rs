@@ -13,13 +13,11 @@ fn offset_of(shard: &GroupShard, group_id: &str) -> Option<i64> {
 impl Fixture {
     /// Appends an offset commit without waiting for the response.
     async fn append(&self, group_id: &str, offset: i64) {
-        let (count, request) = (
-            self.log.batches().len(),
-            OffsetCommitRequest {
-                group_id: group_id.to_owned(),
-                ..commit_request(offset)
-            },
-        );
+        let count = self.log.batches().len();
+        let request = OffsetCommitRequest {
+            group_id: group_id.to_owned(),
+            ..commit_request(offset)
+        };
         self.runtime.tell_all(move |shard, now| {
             shard
                 .commit_offsets(now, &client(), &request)

@@ -80,7 +80,8 @@ pub(super) fn build_batch(
     now_ms: i64,
     max_bytes: usize,
 ) -> Result<(Bytes, usize), BatchError> {
-    let (mut builder, mut count) = (BatchBuilder::new(Compression::None), 0);
+    let mut builder = BatchBuilder::new(Compression::None);
+    let mut count = 0;
     for letter in letters {
         let (key, value) = match &letter.content {
             CopiedContent::Copied { key, value } => (key.as_deref(), value.as_deref()),

@@ -119,7 +119,8 @@ impl<'a> Queue<'a> {
         }
         if let Some(validated) = broker.schema_validation.of(self.name) {
             let batch = &BatchView::parse(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
-            let (waited, leader_wait) = (&Waited::default(), &LeaderWaitBudget::default());
+            let waited = &Waited::default();
+            let leader_wait = &LeaderWaitBudget::default();
             let produced = ProducedBatch {
                 client: &"a share group",
                 waited,

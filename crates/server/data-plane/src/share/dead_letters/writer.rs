@@ -63,8 +63,10 @@ pub async fn run(broker: Arc<Broker>) {
 impl Writer {
     /// Writes dead letters until no archiving records remain or the share partition is closed.
     async fn drain(self: Arc<Self>, loaded: Arc<LoadedShare>) {
-        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
-        let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
+        let group_id = &loaded.key.group_id;
+        let source = loaded.partition.topic_partition();
+        let mut failures = 0_u32;
+        let mut told = None::<(String, u64)>;
         let mut progress_ms = self.broker.clock.monotonic_ms();
         while has_more_work(&loaded) {
             let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
@@ -73,7 +75,8 @@ impl Writer {
                         "dead letters of share group {group_id} from {source} are no longer blocked"
                     );
                 }
-                (failures, progress_ms) = (0, self.broker.clock.monotonic_ms());
+                failures = 0;
+                progress_ms = self.broker.clock.monotonic_ms();
                 loaded.lock().dead_letter_failure = None;
                 continue;
             };
@@ -107,11 +110,9 @@ impl Writer {
         {
             return Ok(());
         }
-        let (group_id, source, reason) = (
-            &loaded.key.group_id,
-            loaded.partition.topic_partition(),
-            "its offsets were reset or deleted",
-        );
+        let group_id = &loaded.key.group_id;
+        let source = loaded.partition.topic_partition();
+        let reason = "its offsets were reset or deleted";
         tracing::warn!(
             "dead letters of share group {group_id} from {source} are dropped, because {reason}"
         );
@@ -155,13 +156,16 @@ impl Writer {
         if has_waited {
             self.check_not_reset(loaded).await?;
         }
-        let (broker, group_id) = (&self.broker, loaded.key.group_id.as_str());
+        let broker = &self.broker;
+        let group_id = loaded.key.group_id.as_str();
         // Use the replica manager's image, which triggered the archiving. The node's image may be
         // older.
-        let (image, resource) = (broker.replicas.image(), ConfigResource::group(group_id));
+        let image = broker.replicas.image();
+        let resource = ConfigResource::group(group_id);
         let Some(name) = queue_name(&image, &resource) else {
             let records = self.dead_records(loaded);
-            let (count, source) = (records.len(), loaded.partition.topic_partition());
+            let count = records.len();
+            let source = loaded.partition.topic_partition();
             tracing::warn!(
                 "{count} dead letters of share group {group_id} from {source} are dropped, because \
                  it no longer names a queue"
@@ -268,13 +272,12 @@ impl Writer {
         queue: &Queue<'_>,
         mut letters: &mut [DeadLetter],
     ) -> Result<(), String> {
-        let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
+        let group_id = &loaded.key.group_id;
+        let source = loaded.partition.topic_partition();
         let mut at_once = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
-            let (first, now_ms) = (
-                &letters[..at_once.min(letters.len())],
-                self.broker.clock.now_ms(),
-            );
+            let first = &letters[..at_once.min(letters.len())];
+            let now_ms = self.broker.clock.now_ms();
             let (batch, count) =
                 letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes)
                     .map_err(|error| error.to_string())?;
@@ -332,11 +335,9 @@ impl Writer {
                 .admit(self.broker.clock.monotonic_ms())
                 .is_some()
             {
-                let (group_id, source, offset) = (
-                    &loaded.key.group_id,
-                    loaded.partition.topic_partition(),
-                    letter.record.offset,
-                );
+                let group_id = &loaded.key.group_id;
+                let source = loaded.partition.topic_partition();
+                let offset = letter.record.offset;
                 tracing::warn!(
                     "the dead letter of share group {group_id} for offset {offset} of {source} has \
                      no copy: {reason}"
@@ -387,7 +388,8 @@ fn has_more_work(loaded: &LoadedShare) -> bool {
     let mut inner = loaded.lock();
     let has_more = inner.dead_record_count() > 0;
     if !has_more {
-        (inner.is_archiving, inner.dead_letter_failure) = (false, None);
+        inner.is_archiving = false;
+        inner.dead_letter_failure = None;
     }
     has_more
 }

@@ -99,7 +99,8 @@ impl Accounts {
                 .map(str::to_owned)
                 .collect())
         };
-        let (mut names, secrets) = (list(users)?, list(passwords)?);
+        let mut names = list(users)?;
+        let secrets = list(passwords)?;
         if names.is_empty() && secrets.len() == 1 {
             names.push("user".to_owned());
         }

@@ -209,7 +209,8 @@ const fn definition(
     validator: Validator,
     importance: Importance,
 ) -> Definition {
-    let (update_mode, effect) = (UpdateMode::ReadOnly, Effect::Applied);
+    let update_mode = UpdateMode::ReadOnly;
+    let effect = Effect::Applied;
     Definition {
         name,
         config_type,

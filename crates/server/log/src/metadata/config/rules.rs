@@ -67,10 +67,8 @@ pub fn validate_topic(
 
 /// Checks that `min.compaction.lag.ms` does not exceed `max.compaction.lag.ms`.
 pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
-    let (min, max) = (
-        get_long(values, "min.compaction.lag.ms"),
-        get_long(values, "max.compaction.lag.ms"),
-    );
+    let min = get_long(values, "min.compaction.lag.ms");
+    let max = get_long(values, "max.compaction.lag.ms");
     if min > max {
         return Err(ConfigError::InvalidConfiguration(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms \
@@ -90,10 +88,8 @@ pub(crate) fn validate_remote_copy_lag(
     retention: i64,
     value: &dyn Fn(&str) -> i64,
 ) -> Result<(), ConfigError> {
-    let (lag, local) = (
-        format!("{prefix}remote.copy.lag.{unit}"),
-        format!("{prefix}local.retention.{unit}"),
-    );
+    let lag = format!("{prefix}remote.copy.lag.{unit}");
+    let local = format!("{prefix}local.retention.{unit}");
     let kept = if value(&local) == -2 {
         retention
     } else {
@@ -136,7 +132,8 @@ fn validate_remote_storage(
         ("retention.bytes", "local.retention.bytes"),
         ("retention.ms", "local.retention.ms"),
     ] {
-        let (retention, local_retention) = (get_long(values, whole), get_long(values, local));
+        let retention = get_long(values, whole);
+        let local_retention = get_long(values, local);
         if retention > -1 && local_retention == -1 {
             return Err(ConfigError::invalid_value(
                 local,
@@ -300,10 +297,8 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
     }
     validate_streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
     for kind in ["consumer", "share", "streams"] {
-        let (session, heartbeat) = (
-            format!("{kind}.session.timeout.ms"),
-            format!("{kind}.heartbeat.interval.ms"),
-        );
+        let session = format!("{kind}.session.timeout.ms");
+        let heartbeat = format!("{kind}.heartbeat.interval.ms");
         if get_long(&values, &session) <= get_long(&values, &heartbeat) {
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
@@ -324,10 +319,8 @@ fn validate_streams_group(
     values: &ConfigValues,
     broker: &ConfigValues,
 ) -> Result<(), String> {
-    let (min, max) = (
-        get_long(broker, "group.streams.min.task.offset.interval.ms"),
-        get_long(broker, "group.streams.max.warmup.replicas"),
-    );
+    let min = get_long(broker, "group.streams.min.task.offset.interval.ms");
+    let max = get_long(broker, "group.streams.max.warmup.replicas");
     if get_long(values, "streams.task.offset.interval.ms") < min {
         return Err(format!(
             "streams.task.offset.interval.ms must be greater than or equal to {min}"

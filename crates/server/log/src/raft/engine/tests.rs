@@ -461,10 +461,8 @@ fn the_high_watermark_needs_a_majority_with_matching_directory_ids() {
 #[test]
 fn a_follower_keeps_a_responsive_leader() {
     let (mut leader, leader_log, _) = leader_of_three();
-    let (mut follower, mut log) = (
-        engine(3, &[1, 2, 3], None, EMPTY_LOG_END),
-        MemoryLog::default(),
-    );
+    let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
+    let mut log = MemoryLog::default();
     follower.handle(
         Event::LeaderAnnounced {
             leader_id: 1,
@@ -516,10 +514,8 @@ fn a_follower_keeps_a_responsive_leader() {
 #[test]
 fn a_follower_with_a_full_disk_keeps_its_leader() {
     let (mut leader, leader_log, _) = leader_of_three();
-    let (mut follower, mut log) = (
-        engine(3, &[1, 2, 3], None, EMPTY_LOG_END),
-        MemoryLog::default(),
-    );
+    let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
+    let mut log = MemoryLog::default();
     log.is_full = true;
     follower.handle(
         Event::LeaderAnnounced {
@@ -565,7 +561,8 @@ fn a_follower_truncates_a_diverging_tail() {
     }
     assert_eq!(log_end_of(&log), log_end_of(&leader_log));
 
-    let (mut committed, asked) = (follower, fetch(replica_key(3), 1, log.end_offset(), 1));
+    let mut committed = follower;
+    let asked = fetch(replica_key(3), 1, log.end_offset(), 1);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, 0).expect("read");
     committed
         .take_fetched(&asked, answer.clone(), &mut log, 0)
@@ -648,7 +645,8 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
         (Some(FetchTarget::AnyBootstrapServer), None)
     );
     assert_eq!(engine.handle(Event::Tick, 1_000_000), []);
-    let (asked, mut log) = (engine.fetch(1000), MemoryLog::default());
+    let asked = engine.fetch(1000);
+    let mut log = MemoryLog::default();
     let content = FetchedContent::Records(Default::default());
     let error = ErrorCode::FencedLeaderEpoch;
     let answer = FetchAnswer {
@@ -675,10 +673,8 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
 #[test]
 fn an_observer_grants_pre_votes_after_the_fetch_timeout() {
     let (mut leader, leader_log, _) = leader_of_three();
-    let (mut observer, mut log) = (
-        engine(4, &[1, 2, 3], None, EMPTY_LOG_END),
-        MemoryLog::default(),
-    );
+    let mut observer = engine(4, &[1, 2, 3], None, EMPTY_LOG_END);
+    let mut log = MemoryLog::default();
     observer.handle(
         Event::LeaderAnnounced {
             leader_id: 1,
@@ -814,10 +810,8 @@ fn a_replica_behind_the_log_start_fetches_a_snapshot() {
         latest: Some(id),
     });
     leader_log.delete_before(id.end_offset).expect("deleted");
-    let (mut follower, mut log) = (
-        engine(3, &[1, 2, 3], None, EMPTY_LOG_END),
-        MemoryLog::default(),
-    );
+    let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
+    let mut log = MemoryLog::default();
     follower.handle(
         Event::LeaderAnnounced {
             leader_id: 1,
@@ -904,10 +898,8 @@ fn a_partial_batch_is_fetched_again() {
         )
         .expect("appended");
     leader.handle(Event::Appended(log_end_of(&leader_log)), now);
-    let (mut follower, mut log) = (
-        engine(3, &[1, 2, 3], None, EMPTY_LOG_END),
-        MemoryLog::default(),
-    );
+    let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
+    let mut log = MemoryLog::default();
     follower.handle(
         Event::LeaderAnnounced {
             leader_id: 1,

@@ -32,10 +32,8 @@ use crate::storage::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, segment_
 /// Returns the removed ranges. Corruption at the log end has unknown offsets and is left to
 /// recovery, unless a bad block would stop recovery.
 pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
-    let (config, bases) = (
-        Arc::new(LogConfig::default()),
-        segment_base_offsets(&fs::list(&log.dir)?),
-    );
+    let config = Arc::new(LogConfig::default());
+    let bases = segment_base_offsets(&fs::list(&log.dir)?);
     let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
     let mut segments = Vec::new();
     for (n, &base_offset) in bases.iter().enumerate() {
@@ -69,7 +67,8 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         }
         segments.push((segment, damage));
     }
-    let (markers, mut lost) = (infer_lost_markers(&log.dir, &segments)?, Vec::new());
+    let markers = infer_lost_markers(&log.dir, &segments)?;
+    let mut lost = Vec::new();
     for (segment, damage) in segments
         .into_iter()
         .filter(|(_, damage)| !damage.is_empty())
@@ -100,8 +99,8 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
             config,
             SystemClock::shared(),
         );
-        let (log_start_offset, recovery_point) =
-            (log.checkpointed_start, bases.last().copied().unwrap_or(0));
+        let log_start_offset = log.checkpointed_start;
+        let recovery_point = bases.last().copied().unwrap_or(0);
         let log = Log::open(LogOptions {
             log_start_offset,
             recovery_point,
@@ -122,7 +121,9 @@ fn write_without_damage(
     path: &Path,
 ) -> Result<(), StorageError> {
     fs::remove_file(path)?;
-    let (file, mut written, mut from) = (fs::open_or_create(path)?, 0, 0);
+    let file = fs::open_or_create(path)?;
+    let mut written = 0;
+    let mut from = 0;
     let mut write = |bytes: Result<&[u8], &BatchError>| {
         let bytes = bytes.map_err(|error| invalid_data_error(segment.path(), error))?;
         fs::write_at(&file, path, bytes, written).map(|()| written += bytes.len() as u64)

@@ -42,7 +42,8 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let checked = logs.iter().find(is_its).ok_or_else(missing)?;
     if checked.is_damaged {
         // Opening the log recovers all of it, which would destroy every record after the damage.
-        let (dir, offset) = (checked.dir.display(), checked.end_offset);
+        let dir = checked.dir.display();
+        let offset = checked.end_offset;
         return Err(refusal(format!(
             "{dir} is damaged at offset {offset}; check without --restore to see what --repair \
              would lose"
@@ -50,7 +51,8 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     }
     for_each_batch(stray, &mut |_| Ok(()))?;
 
-    let (topic_partition, first_offset) = (&checked.topic_partition, cut.first_offset);
+    let topic_partition = &checked.topic_partition;
+    let first_offset = cut.first_offset;
     let options = LogOptions::new(
         &checked.dir,
         topic_partition.clone(),
@@ -274,7 +276,8 @@ mod tests {
                 .map(|path| fs::read_if_exists(path).expect("read"))
                 .collect::<Vec<_>>()
         };
-        let (before, (logs, strays)) = (contents(), check(dir.path()));
+        let before = contents();
+        let (logs, strays) = check(dir.path());
         let restored = restore(&strays[0], &logs);
         assert_eq!(contents(), before);
         assert!(restored.is_err_and(|error| error.to_string().contains("damaged at offset 1")));

@@ -57,7 +57,8 @@ impl SpaceBudget {
         let (total, free) = space()
             .filter(|&(total, _)| total > 0)
             .unwrap_or((0, u64::MAX));
-        let (reserved, left) = (reserved_bytes(total), free.saturating_sub(bytes));
+        let reserved = reserved_bytes(total);
+        let left = free.saturating_sub(bytes);
         let floor = if is_full && !has_room((total, free)) {
             u64::MAX
         } else {
@@ -92,7 +93,8 @@ mod tests {
 
     #[test]
     fn only_internal_topics_use_the_reserve() {
-        let (budget, mut free) = (SpaceBudget::default(), 32_000);
+        let budget = SpaceBudget::default();
+        let mut free = 32_000;
         let left = ["t", "__consumer_offsets", CLUSTER_METADATA].map(|topic| {
             while free > 0 && budget.claim(topic, 10, false, || Some((32_000, free))) {
                 free -= 10;

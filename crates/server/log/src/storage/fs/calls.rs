@@ -158,7 +158,8 @@ impl Call {
         Call::track_target(|target| {
             target.path.clear();
             target.path.extend_from_slice(path.as_os_str().as_bytes());
-            (target.descriptor, target.is_bulk) = (None, is_bulk);
+            target.descriptor = None;
+            target.is_bulk = is_bulk;
         })
     }
 

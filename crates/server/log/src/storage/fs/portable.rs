@@ -116,7 +116,8 @@ mod tests {
     fn what_is_below_a_synced_directory_survives_a_power_cut() {
         for seed in 0..20 {
             let disk = faults::SimulatedDisk::new();
-            let (folder, lock) = (disk.dir().join("t-0"), disk.dir().join(LOCK_FILE));
+            let folder = disk.dir().join("t-0");
+            let lock = disk.dir().join(LOCK_FILE);
             create_dir(&folder).expect("created");
             let files = [disk.dir().join("checkpoint"), folder.join("segment")];
             files

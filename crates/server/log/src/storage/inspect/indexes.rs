@@ -66,7 +66,8 @@ impl<const SIZE: usize> EntryReader<SIZE> {
 
     /// Like [`slice::partition_point`], over the entries.
     fn partition_point(&mut self, pred: impl Fn(&[u8; SIZE]) -> bool) -> Result<u64, StorageError> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low + (high - low) / 2;
             if pred(&self.entry(middle)?) {

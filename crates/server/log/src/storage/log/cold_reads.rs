@@ -237,7 +237,8 @@ impl Log {
             return load;
         }
         // This partition may be the first of the next response. Bytes from the disk are verified.
-        (read.params.min_one_message, read.params.trusts_fresh) = (true, false);
+        read.params.min_one_message = true;
+        read.params.trusts_fresh = false;
         let (sender, result) = watch::channel(None);
         let load = Arc::new(Load {
             read,

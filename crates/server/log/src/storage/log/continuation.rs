@@ -103,7 +103,8 @@ impl Log {
     pub(in crate::storage) fn begin_as_copy_of(&self, source: &Log) -> Result<(), StorageError> {
         let (start, local_start, epochs, snapshot) = {
             let mut writer = source.lock_writer_if_open()?;
-            let (start, local_start) = (source.log_start_offset(), source.local_log_start_offset());
+            let start = source.log_start_offset();
+            let local_start = source.local_log_start_offset();
             let snapshot = if start < local_start {
                 source.note(source.snapshot_at(&mut writer, local_start))?
             } else {
@@ -133,7 +134,8 @@ impl Log {
             return self.start_at(writer, start);
         }
         tracing::info!(topic_partition = %self.topic_partition, start, offset, "continuing the log after its remote segments");
-        let (checkpoints, dir) = (&self.dir_health.checkpoints, self.dir());
+        let checkpoints = &self.dir_health.checkpoints;
+        let dir = self.dir();
         // Clear the epochs, so that readers do not use stale epochs for remote lookups.
         self.epochs().replace(&[]);
         let (segment, old) = self.reset_segments_in_memory(start, offset);
@@ -170,7 +172,8 @@ impl Log {
     /// history, which must extend to the first local epoch.
     #[doc(hidden)]
     pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
-        let (writer, start) = (self.lock_writer_if_open()?, self.log_start_offset());
+        let writer = self.lock_writer_if_open()?;
+        let start = self.log_start_offset();
         let mut epochs = self.epochs();
         // The log may have been emptied meanwhile.
         if epochs.earliest().is_none() {

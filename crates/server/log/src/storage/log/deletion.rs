@@ -56,7 +56,8 @@ impl Log {
         writer: &mut WriterState,
         segment: &Segment,
     ) -> Result<Vec<PathBuf>, StorageError> {
-        let (base_offset, mut paths) = (segment.base_offset(), Vec::new());
+        let base_offset = segment.base_offset();
+        let mut paths = Vec::new();
         // This segment's files overwrite those of an earlier deleted one at the same offset.
         for earlier in writer
             .deleted

@@ -199,8 +199,9 @@ impl Log {
             let offsets = *self.offsets();
             let mut known = self.syncs.state().clone();
             if known.truncations != offsets.truncations {
-                (known.truncations, known.end_offset, known.named_to) =
-                    (offsets.truncations, offsets.recovery_point, None);
+                known.truncations = offsets.truncations;
+                known.end_offset = offsets.recovery_point;
+                known.named_to = None;
             }
             let segments = self.segments();
             let from = known.end_offset.max(offsets.recovery_point);
@@ -222,8 +223,9 @@ impl Log {
         // Another thread may have hit a disk error in the meantime.
         self.dir_health.check()?;
         let mut state = self.syncs.state();
-        (state.truncations, state.end_offset, state.named_to) =
-            (known.truncations, end_offset, Some(named_to));
+        state.truncations = known.truncations;
+        state.end_offset = end_offset;
+        state.named_to = Some(named_to);
         Ok(())
     }
 

@@ -84,7 +84,9 @@ impl Log {
     /// Fails if some gap could not be compared.
     #[doc(hidden)]
     pub fn find_holes(&self, source: &dyn Source) -> Result<(), RepairError> {
-        let (truncations, mut holes, mut outcome) = (self.truncations(), Vec::new(), Ok(()));
+        let truncations = self.truncations();
+        let mut holes = Vec::new();
+        let mut outcome = Ok(());
         for gap in self.unexplained_gaps()? {
             match self.can_fill(&gap, source) {
                 Ok(true) if !self.is_compacted_around(&gap)? => holes.push(gap),
@@ -114,7 +116,8 @@ impl Log {
     /// the records after it stay in quarantine. As for a rebuild, 25% headroom is required.
     #[doc(hidden)]
     pub fn lacks_space_to_refetch(&self) -> bool {
-        let (mut first, mut missing) = (i64::MAX, 0);
+        let mut first = i64::MAX;
+        let mut missing = 0;
         for hole in self.damage().iter().filter(|it| it.is_hole()) {
             first = first.min(hole.offsets.end);
             missing += hole.offsets.end.abs_diff(hole.offsets.start);

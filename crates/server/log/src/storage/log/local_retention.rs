@@ -35,7 +35,8 @@ impl Log {
     /// Returns the last offset whose local deletion only awaits [`Log::confirm_remote`].
     #[doc(hidden)]
     pub fn offset_awaiting_confirmation(&self) -> Option<i64> {
-        let (tier, segments) = (self.tier_config()?, self.all_segments());
+        let tier = self.tier_config()?;
+        let segments = self.all_segments();
         // Ignore errors here. The next deletion will hit and report them.
         let count = self
             .count_expired_segments(&segments, &tier)
@@ -93,7 +94,8 @@ impl Log {
             {
                 break;
             }
-            (surplus, due) = (surplus.saturating_sub(size), due + 1);
+            surplus = surplus.saturating_sub(size);
+            due = due + 1;
         }
         let damaged = segments[..uploaded]
             .iter()
@@ -120,7 +122,8 @@ impl Log {
         if limit_ms < 0 {
             return Ok(false);
         }
-        let (now_ms, timestamp) = (self.clock.now_ms(), segment.largest_timestamp()?);
+        let now_ms = self.clock.now_ms();
+        let timestamp = segment.largest_timestamp()?;
         // A future timestamp must not block the deletion of all later segments.
         let written_ms = if timestamp > now_ms && segment.is_created() {
             fs::modified_ms(segment.path())?

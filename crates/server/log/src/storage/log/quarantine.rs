@@ -51,14 +51,13 @@ impl Log {
 
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
         let _locks = self.lock_exclusively()?;
-        let (first_offset, high_watermark) = (
-            offset.max(self.local_log_start_offset()),
-            self.high_watermark(),
-        );
+        let first_offset = offset.max(self.local_log_start_offset());
+        let high_watermark = self.high_watermark();
         if first_offset >= high_watermark {
             return Ok(());
         }
-        let (start, active) = (self.resolve(first_offset)?, self.active().base_offset());
+        let start = self.resolve(first_offset)?;
+        let active = self.active().base_offset();
         let piece = |segment: Arc<Segment>| {
             let base_offset = segment.base_offset();
             let position = if base_offset == start.segment_base_offset {

@@ -63,7 +63,9 @@ pub(in crate::storage) fn intact_batches(
     is_wanted: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Vec<(BatchHeader, Bytes)>, RepairError> {
     let from = |source: &dyn Source| {
-        let (bytes, mut next_offset, mut sound) = (source.read(offset)?, None, Vec::new());
+        let bytes = source.read(offset)?;
+        let mut next_offset = None;
+        let mut sound = Vec::new();
         for batch in Batches::new(&bytes) {
             let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else {
                 break;
@@ -171,13 +173,12 @@ impl Log {
     }
 
     fn rebuild_txn_index(&self, segment: &Arc<Segment>) -> Result<(), RepairError> {
-        let (writer, base_offset) = (self.lock_writer_if_open()?, segment.base_offset());
+        let writer = self.lock_writer_if_open()?;
+        let base_offset = segment.base_offset();
         let segments = self.segments().clone();
-        let (truncations, count, end) = (
-            self.truncations(),
-            segment.aborted_count(),
-            segment.end().offset,
-        );
+        let truncations = self.truncations();
+        let count = segment.aborted_count();
+        let end = segment.end().offset;
         let mut state = self.snapshot_state_below(&writer, &segments, base_offset + 1)?;
         drop(writer);
         let replayed = state.map_end_offset()..=base_offset;
@@ -281,9 +282,11 @@ impl Log {
             _ => Err(RepairError::NeedsRebuild),
         };
         // The whole segment is read only once the repair is likely to succeed.
-        let (truncations, known) = (self.truncations(), segment.damage());
+        let truncations = self.truncations();
+        let known = segment.damage();
         let mut batches = replacements(&known)?;
-        let (size, available) = (segment.size_bytes(), fs::space(&self.dir())?.1);
+        let size = segment.size_bytes();
+        let available = fs::space(&self.dir())?.1;
         if size + size / 4 > available {
             return Err(RepairError::Failed(format!(
                 "a new segment file needs {} bytes, and {available} are free",
@@ -291,12 +294,14 @@ impl Log {
             )));
         }
         segment.visit_headers(0, |_, _| Ok(true))?;
-        let (damage, size) = (segment.damage(), segment.size_bytes());
+        let damage = segment.damage();
+        let size = segment.size_bytes();
         if damage != known {
             batches = replacements(&damage)?;
         }
         fs::remove_file(path)?;
-        let (file, mut copied) = (fs::open_or_create(path)?, 0);
+        let file = fs::open_or_create(path)?;
+        let mut copied = 0;
         for (damage, batches) in damage.iter().zip(&batches) {
             segment.copy_to(copied..damage.bytes.start, &file, path)?;
             fs::write_at(&file, path, batches, damage.bytes.start)?;
@@ -347,7 +352,8 @@ impl Log {
         {
             return Err(RepairError::NeedsRebuild);
         }
-        let (mut batches, mut next_offset) = (Vec::new(), offsets.start);
+        let mut batches = Vec::new();
+        let mut next_offset = offsets.start;
         while next_offset < offsets.end && batches.len() as u64 <= damage.len() {
             let sound = intact_batches(self, sources, next_offset, |header| {
                 header.base_offset < offsets.end

@@ -123,7 +123,8 @@ impl Log {
     /// Takes the first segments out of the log and deletes their files.
     pub(super) fn remove_oldest(&self, deletable: Vec<Arc<Segment>>) -> Result<(), StorageError> {
         {
-            let (_writer, mut map) = (self.writer(), self.segments_mut());
+            let _writer = self.writer();
+            let mut map = self.segments_mut();
             for segment in &deletable {
                 map.remove(&segment.base_offset());
             }

@@ -47,7 +47,9 @@ impl Log {
         config: &LogConfig,
         base_offset: i64,
     ) -> Result<(), StorageError> {
-        let (log_end_offset, active, dir) = (self.log_end_offset(), self.active(), self.dir());
+        let log_end_offset = self.log_end_offset();
+        let active = self.active();
+        let dir = self.dir();
         if active.base_offset() == base_offset {
             return Ok(());
         }

@@ -20,7 +20,9 @@ impl Log {
     /// Records the leader epochs of batches that are about to be written.
     pub(super) fn assign_epochs(&self, batches: &[StampedBatch<'_>]) -> Result<(), StorageError> {
         let mut epochs = self.epochs();
-        let (was_written, mut is_new, mut is_stale) = (!epochs.is_unwritten, false, false);
+        let was_written = !epochs.is_unwritten;
+        let mut is_new = false;
+        let mut is_stale = false;
         for StampedBatch { header, .. } in batches {
             is_stale |= epochs.has_entry_after(header.partition_leader_epoch, header.base_offset);
             is_new |= epochs.assign(header.partition_leader_epoch, header.base_offset);
@@ -70,7 +72,8 @@ impl Log {
         // A tiered log of Apache Kafka needs its tiering marker first, or its remote segments would
         // look lost at the next start.
         let is_unmarked = self.relies_on_store() && !self.was_tiered();
-        let (active, mut tail) = (self.active(), self.unsynced_tail());
+        let active = self.active();
+        let mut tail = self.unsynced_tail();
         if active.size_bytes() > 0 && !is_unmarked {
             // The roll tries again, and reports the error.
             let _ = tail.mark_segments_after(&self.dir(), active.base_offset());
@@ -89,7 +92,9 @@ impl Log {
 
     /// Makes the small files of `logs` durable, with concurrent syncs. Appends and reads continue.
     pub(in crate::storage) fn sync_small_files(logs: &[&Log]) -> Result<(), StorageError> {
-        let (mut pending, mut checkpoints, mut paths) = (Vec::new(), Vec::new(), Vec::new());
+        let mut pending = Vec::new();
+        let mut checkpoints = Vec::new();
+        let mut paths = Vec::new();
         for log in logs {
             let turn = log.epoch_file.lock();
             // The directory of a closed log may belong to a new partition.

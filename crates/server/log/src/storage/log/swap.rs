@@ -55,7 +55,8 @@ impl Log {
     }
 
     fn replace(&self, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
-        let (dir, base_offset) = (self.dir(), new.base_offset());
+        let dir = self.dir();
+        let base_offset = new.base_offset();
         // The active segment is never replaced, so there is a next one.
         let last_old = old.last().map_or(base_offset, |last| last.base_offset());
         let next_base_offset = self

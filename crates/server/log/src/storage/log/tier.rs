@@ -175,7 +175,8 @@ impl Log {
                 .earlier_start
                 .take()
                 .unwrap_or(offsets.log_start_offset);
-            (tier.config, tier.signs.was_tiered) = (config, true);
+            tier.config = config;
+            tier.signs.was_tiered = true;
             drop((offsets, tier));
             // An open transaction may begin in the remote records.
             self.note(self.update_first_unstable(&writer))?;

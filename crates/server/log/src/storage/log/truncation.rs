@@ -57,7 +57,8 @@ impl Log {
     /// Deleting records must work on a full disk, so this leaves the files to a later write there.
     pub(super) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
         ignore_disk_full(self.sync_topic_id_and_epochs())?;
-        let (checkpoints, start) = (&self.dir_health.checkpoints, self.log_start_offset());
+        let checkpoints = &self.dir_health.checkpoints;
+        let start = self.log_start_offset();
         // A concurrent DeleteRecords may have stored a higher offset.
         ignore_disk_full(checkpoints.set_unless(
             LOG_START_OFFSET_CHECKPOINT,

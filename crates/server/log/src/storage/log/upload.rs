@@ -109,7 +109,8 @@ impl Log {
         next_offset: i64,
         snapshot: Vec<u8>,
     ) -> Result<SegmentUpload, StorageError> {
-        let (base_offset, size_bytes) = (segment.base_offset(), segment.size_bytes());
+        let base_offset = segment.base_offset();
+        let size_bytes = segment.size_bytes();
         if size_bytes > 0 {
             segment.verify(segment.start(), size_bytes)?;
         }

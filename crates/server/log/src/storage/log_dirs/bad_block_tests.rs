@@ -221,8 +221,10 @@ fn a_scrub_skips_bad_blocks_and_records_its_completion() {
 fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
     let sound = filled_replica();
     for segment in [1, 2] {
-        let (mut replica, twin) = (filled_replica(), filled_replica());
-        let (path, before) = (replica.segment(segment), sound.content());
+        let mut replica = filled_replica();
+        let twin = filled_replica();
+        let path = replica.segment(segment);
+        let before = sound.content();
         let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK_BYTES));
         for is_clean in [true, false] {
             replica.scrub();
@@ -256,7 +258,9 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
 
 #[test]
 fn replicas_with_different_bad_blocks_repair_each_other() {
-    let (sound, first, second) = (filled_replica(), filled_replica(), filled_replica());
+    let sound = filled_replica();
+    let first = filled_replica();
+    let second = filled_replica();
     let _bad = (
         inject_bad_blocks(&first.segment(1), &[1, 9]),
         inject_bad_blocks(&second.segment(1), &[3]),
@@ -438,10 +442,8 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
             .expect("begun with that config");
         (0..RECORDS).for_each(|n| append(&replica, n, "value"));
         replica.log().roll().expect("rolled");
-        let (path, mut replica) = (
-            replica.segment(0).with_extension(suffix),
-            replica.restart(|_| {}),
-        );
+        let path = replica.segment(0).with_extension(suffix);
+        let mut replica = replica.restart(|_| {});
         let _bad = BadSector::new(&path, block * BLOCK_BYTES);
         assert!(
             fs::read(&path).is_err() && fs::size(&path).expect("read") > Some(block * BLOCK_BYTES)
@@ -532,10 +534,8 @@ fn check_reports_a_bad_block_and_accept_loss_removes_it() {
             );
             accept_loss_of_ranges(dir, 1);
         });
-        let (lost, records) = (
-            offsets_in_blocks(&sound, segment, &[block]),
-            records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd),
-        );
+        let lost = offsets_in_blocks(&sound, segment, &[block]);
+        let records = records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd);
         assert!(
             records
                 .iter()
@@ -558,13 +558,12 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
     {
         let case = format!("recovered {is_recovered}, torn {is_torn}, padded {is_padded}");
         let replica = filled_replica();
-        let (path, dir) = (replica.segment(2), replica.log().dir());
+        let path = replica.segment(2);
+        let dir = replica.log().dir();
         let Replica { dirs, node } = replica;
         drop(dirs);
-        let (file, written) = (
-            fs::open_for_writing(&path).expect("opened"),
-            if is_torn { size - 850 } else { size },
-        );
+        let file = fs::open_for_writing(&path).expect("opened");
+        let written = if is_torn { size - 850 } else { size };
         file.set_len(written).expect("cut");
         file.set_len(if is_padded {
             size.next_multiple_of(ALIGNMENT_BYTES)
@@ -637,13 +636,12 @@ fn recovery_leaves_a_bad_block_to_the_repair_and_fails_only_at_the_log_end() {
     let last = last_block(&sound, 2);
     for (segment, block) in (0..3).flat_map(|segment| [0, 3, 6, last].map(|block| (segment, block)))
     {
-        let (replica, hit) = (
-            filled_replica(),
-            offsets_in_blocks(&sound, segment, &[block]),
-        );
+        let replica = filled_replica();
+        let hit = offsets_in_blocks(&sound, segment, &[block]);
         let _bad = BadSector::new(&replica.segment(segment), block * BLOCK_BYTES);
         if (segment, block) == (2, last) {
-            let (path, dir) = (replica.segment(2), replica.log().dir());
+            let path = replica.segment(2);
+            let dir = replica.log().dir();
             let Replica { dirs, node } = replica;
             drop(dirs);
             let size = fs::size(&path).expect("a size");

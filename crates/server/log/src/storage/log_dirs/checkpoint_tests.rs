@@ -51,7 +51,8 @@ fn a_truncation_lowers_the_checkpoints_before_it_returns() {
 fn a_recovery_that_cuts_the_log_lowers_the_checkpoints() {
     let (node, dirs) = node_with_checkpoints();
     let log = dirs.log(&tp(0)).expect("there");
-    let (path, size) = (log.segment_paths().remove(0), log.size_bytes());
+    let path = log.segment_paths().remove(0);
+    let size = log.size_bytes();
     drop((dirs, log));
     fs::set_len(
         &fs::open_for_writing(&path).expect("opened"),

@@ -163,8 +163,9 @@ impl LogDirs {
                 && !hosted.log.is_tiered()
                 && !hosted.log.is_uncleanable()
         });
-        let (mut filthiest, mut max_ratio, mut max_overdue_ms) =
-            (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
+        let mut filthiest = None::<(f64, HostedLog, Cleanable)>;
+        let mut max_ratio = 0.0f64;
+        let mut max_overdue_ms = 0;
         for hosted in compacted {
             let Ok(found) = hosted.log.note(cleaner::cleanable(&hosted.log, now_ms)) else {
                 continue;
@@ -175,8 +176,8 @@ impl LogDirs {
                 hosted.log.cleaning().set_cleaned_to(Some(start));
             }
             let ratio = found.dirty_ratio();
-            (max_ratio, max_overdue_ms) =
-                (max_ratio.max(ratio), max_overdue_ms.max(found.overdue_ms));
+            max_ratio = max_ratio.max(ratio);
+            max_overdue_ms = max_overdue_ms.max(found.overdue_ms);
             let is_wanted = found.is_wanted(hosted.log.config().min_cleanable_dirty_ratio);
             // Retries come last, so that many logs without space cannot starve the others.
             let rank = ratio - f64::from(hosted.log.cleaning().space_wait().is_some());
@@ -215,9 +216,11 @@ impl LogDirs {
 
     /// Compacts a log, and returns whether its cleaned offset advanced.
     fn clean_log(&self, hosted: &HostedLog, cleanable: &Cleanable) -> bool {
-        let (log, clock) = (&hosted.log, &self.options.clock);
+        let log = &hosted.log;
+        let clock = &self.options.clock;
         let topic_partition = log.topic_partition();
-        let (config, began_ms) = (self.cleaner_config(), clock.monotonic_ms());
+        let config = self.cleaner_config();
+        let began_ms = clock.monotonic_ms();
         let cleaner = Cleaner {
             config: &config,
             throttle: &self.cleaners.throttle,
@@ -230,7 +233,8 @@ impl LogDirs {
             Ok(round) => {
                 log.cleaning().on_cleaned(round.end_offset);
                 log.cleaning().set_space_wait(None);
-                let (counts, clean_time_ms) = (round.counts, clock.monotonic_ms() - began_ms);
+                let counts = round.counts;
+                let clean_time_ms = clock.monotonic_ms() - began_ms;
                 tracing::info!(
                     %topic_partition,
                     from = cleanable.first_dirty_offset,
@@ -383,7 +387,8 @@ mod tests {
     fn a_log_without_space_leaves_room_for_appends_and_for_other_logs() {
         let node = Node::new(1);
         let dirs = node.start();
-        let (large, small) = (dirty_log(&dirs, 0, 20), dirty_log(&dirs, 1, 3));
+        let large = dirty_log(&dirs, 0, 20);
+        let small = dirty_log(&dirs, 1, 3);
 
         // The reserve of this disk is 100 kB.
         faults::set_disk(3_200_000, 1_500_000);

@@ -177,7 +177,8 @@ pub(super) fn find_unreadable_offsets(
             .map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat())
             .collect()
     };
-    let (end, first) = (sound.log_end_offset(), random.below(1000) as i64);
+    let end = sound.log_end_offset();
+    let first = random.below(1000) as i64;
     let fails = |offset: &i64| {
         let max_bytes = [1, 250, 5000][(*offset % 3) as usize];
         let read = log.read(*offset, max_bytes, true, FetchIsolation::HighWatermark);
@@ -210,9 +211,11 @@ pub(super) fn find_unreadable_offsets(
 fn random_histories_with_a_corrupt_old_segment() {
     let sound = Replica::with_records();
     histories::play("random_histories_with_a_corrupt_old_segment", 40, |seed| {
-        let (mut random, mut replica) = (Random::new(seed), Replica::with_records());
+        let mut random = Random::new(seed);
+        let mut replica = Replica::with_records();
         let path = replica.segment(random.below(3) as usize);
-        let (all, content) = (replica.content(), fs::read(&path).expect("read"));
+        let all = replica.content();
+        let content = fs::read(&path).expect("read");
         let batch_bytes = replica.log().size_bytes() as usize / BATCH_COUNT as usize;
         let batch = random.below((content.len() / batch_bytes) as u64) as usize * batch_bytes;
         let (position, bytes) = match seed % 4 {
@@ -327,10 +330,8 @@ fn replica_with_zeroed_segment() -> (Replica, i64) {
 #[test]
 fn checkpointed_damage_is_found_again_after_a_restart() {
     let replica = Replica::with_records();
-    let (path, intact) = (
-        replica.segment(1),
-        fs::read(&replica.segment(1)).expect("read"),
-    );
+    let path = replica.segment(1);
+    let intact = fs::read(&replica.segment(1)).expect("read");
     overwrite(&path, 500, &[0; 100]);
     replica.scrub();
     let found = replica.log().damage();
@@ -450,11 +451,10 @@ fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
 
 #[test]
 fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
-    let (sound, replica) = (Replica::with_records(), Replica::with_records());
-    let (path, batch_bytes) = (
-        replica.segment(1),
-        replica.log().size_bytes() / BATCH_COUNT as u64,
-    );
+    let sound = Replica::with_records();
+    let replica = Replica::with_records();
+    let path = replica.segment(1);
+    let batch_bytes = replica.log().size_bytes() / BATCH_COUNT as u64;
     let replica = replica.restart(|_| {
         fs::set_len(
             &fs::open_for_writing(&path).expect("opened"),
@@ -476,11 +476,10 @@ fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
 #[test]
 fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
     for (is_clean, scrubs) in [(true, false), (true, true), (false, false)] {
-        let (sound, replica) = (Replica::with_records(), Replica::with_records());
-        let (path, next) = (
-            replica.segment(1),
-            sound.log().all_segments()[2].base_offset(),
-        );
+        let sound = Replica::with_records();
+        let replica = Replica::with_records();
+        let path = replica.segment(1);
+        let next = sound.log().all_segments()[2].base_offset();
         let position = sound.log().all_segments()[1]
             .position_of(next - 1)
             .expect("read")
@@ -590,7 +589,8 @@ fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_
     let [before, active] = [count - 2, count - 1].map(|n| log.all_segments().swap_remove(n));
     overwrite(before.path(), before.size_bytes() as usize - 200, &[0; 200]);
     overwrite(active.path(), 100, &[0; 10]);
-    let (size, Replica { dirs, node }) = (active.size_bytes(), replica);
+    let size = active.size_bytes();
+    let Replica { dirs, node } = replica;
     drop((dirs, log));
     let replica = Replica {
         dirs: Arc::new(node.start()),
@@ -615,7 +615,8 @@ fn a_scrub_resumes_after_a_restart() {
     scrub.checkpoint();
     drop(scrub);
     let replica = replica.restart(|_| {});
-    let (mut scrub, mut rest) = (Scrub::resume(Arc::clone(&replica.dirs), 0), 0);
+    let mut scrub = Scrub::resume(Arc::clone(&replica.dirs), 0);
+    let mut rest = 0;
     while scrub.is_running() {
         rest += scrub.step(1 << 20);
     }
@@ -778,7 +779,8 @@ fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
         }
         replica
     };
-    let (sound, replica) = (filled(), filled());
+    let sound = filled();
+    let replica = filled();
     let segment = replica.log().all_segments().remove(0);
     let position = segment.position_of(1).expect("read").expect("there") as usize;
     let replica = replica.restart(|_| overwrite(segment.path(), position, &[0; 61]));
@@ -822,7 +824,8 @@ fn differently_compacted_corrupt_replicas_repair_each_other() {
     let [first, second] = [true; 2].map(transactional_replica);
     clean_within(&second.log(), &second.node.clock, 1 << 20).expect("compacted");
     let last_values = |replica: &Replica| last_values(committed(&replica.log(), 1000));
-    let (before, old) = (last_values(&second), second.log().segment_count() - 2);
+    let before = last_values(&second);
+    let old = second.log().segment_count() - 2;
     overwrite(&first.segment(0), 0, &[0; 300]);
     overwrite(
         &second.segment(old),
@@ -892,8 +895,10 @@ fn a_replica_truncated_in_an_offset_gap_refetches_the_gap() {
 #[test]
 fn an_orphan_index_reveals_a_lost_segment() {
     for n in [0, 1] {
-        let (sound, replica) = (Replica::with_records(), Replica::with_records());
-        let (path, segments) = (replica.segment(n), sound.log().all_segments());
+        let sound = Replica::with_records();
+        let replica = Replica::with_records();
+        let path = replica.segment(n);
+        let segments = sound.log().all_segments();
         let replica = replica
             .restart(|_| fs::remove_file(&path).expect("removed"))
             .restart(|_| {});
@@ -910,8 +915,10 @@ fn an_orphan_index_reveals_a_lost_segment() {
 #[test]
 fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
     for (n, batches_left) in [(0, Some(0)), (1, Some(0)), (1, Some(3)), (1, None)] {
-        let (sound, mut replica) = (Replica::with_records(), Replica::with_records());
-        let (path, segments) = (replica.segment(n), sound.log().all_segments());
+        let sound = Replica::with_records();
+        let mut replica = Replica::with_records();
+        let path = replica.segment(n);
+        let segments = sound.log().all_segments();
         replica.log().flush().expect("flushed");
         // Two kills in a row.
         for is_first in [true, false] {
@@ -961,7 +968,8 @@ fn a_lost_segment_is_detected_despite_compaction_leftovers() {
 #[test]
 fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
     for is_clean in [true, false] {
-        let (sound, replica) = (Replica::with_records(), Replica::with_records());
+        let sound = Replica::with_records();
+        let replica = Replica::with_records();
         let active = replica.log().all_segments().pop().expect("a segment");
         let position = active
             .position_of(BATCH_COUNT * 2 - 1)
@@ -1025,7 +1033,8 @@ fn a_lost_single_batch_first_segment_is_detected_after_a_kill() {
         replica.log().roll().expect("rolled");
         produce(&replica.log(), &plain_batch(START_MS, &["value"]));
     }
-    let (path, Replica { dirs, node }) = (replica.segment(0), replica);
+    let path = replica.segment(0);
+    let Replica { dirs, node } = replica;
     drop(dirs);
     fs::remove_file(&path).expect("removed");
     let log = node.start().log(&tp(0)).expect("loaded");
@@ -1148,7 +1157,8 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
 
 #[test]
 fn a_log_is_fetched_again_only_if_the_hole_and_the_later_segments_fit() {
-    let (own, source) = (Replica::with_records(), Replica::with_records());
+    let own = Replica::with_records();
+    let source = Replica::with_records();
     let (total, first) = (
         own.log().size_bytes(),
         own.log().all_segments()[0].size_bytes(),

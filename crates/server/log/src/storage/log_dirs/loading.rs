@@ -108,7 +108,9 @@ impl LogDirs {
         clean_shutdown::begin_loading(dir)?;
         let checkpoints = Checkpoints::read(dir)?;
         let (found, futures) = self.find_logs(dir)?;
-        let (count, path, progress) = (found.len(), dir.path.display(), &self.options.progress);
+        let count = found.len();
+        let path = dir.path.display();
+        let progress = &self.options.progress;
         progress
             .logs_found
             .fetch_add((count + futures.len()) as u64, Ordering::AcqRel);
@@ -123,11 +125,9 @@ impl LogDirs {
                 ),
             }
         }
-        let (next, loaded, said_ms) = (
-            AtomicUsize::new(0),
-            AtomicUsize::new(0),
-            Mutex::new(began_ms),
-        );
+        let next = AtomicUsize::new(0);
+        let loaded = AtomicUsize::new(0);
+        let said_ms = Mutex::new(began_ms);
         let has_failed = AtomicBool::new(false);
         let work = || -> Result<(), StorageError> {
             while let Some((path, topic_partition)) =
@@ -193,7 +193,8 @@ impl LogDirs {
     /// Returns the logs in a directory, and the future replicas there. Schedules directories that
     /// are marked as deleted for removal.
     fn find_logs(&self, dir: &Dir) -> Result<(LogPaths, LogPaths), StorageError> {
-        let (mut found, mut futures) = (LogPaths::new(), LogPaths::new());
+        let mut found = LogPaths::new();
+        let mut futures = LogPaths::new();
         for path in fs::list_dirs(&dir.path)? {
             let name = path
                 .file_name()

@@ -149,7 +149,8 @@ fn a_future_replica_of_an_older_topic_is_not_resumed() {
 
 #[test]
 fn the_new_directory_is_reported_only_while_the_move_can_complete() {
-    let (old, new) = (Some(Uuid::from_u128(1000)), Some(Uuid::from_u128(1001)));
+    let old = Some(Uuid::from_u128(1000));
+    let new = Some(Uuid::from_u128(1001));
     for end in 0..4 {
         let (node, dirs) = node_with_future_replica();
         assert_eq!(dirs.announced_directory_of(&tp(0)), old);

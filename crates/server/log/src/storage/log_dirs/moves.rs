@@ -365,11 +365,9 @@ impl LogDirs {
         };
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
-        let (start, local_start, end) = (
-            current.log_start_offset(),
-            current.local_log_start_offset(),
-            current.log_end_offset(),
-        );
+        let start = current.log_start_offset();
+        let local_start = current.local_log_start_offset();
+        let end = current.log_end_offset();
         truncate_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
@@ -449,10 +447,8 @@ impl LogDirs {
         if let Err(error) = self.discard(topic_partition, &current) {
             tracing::warn!(%topic_partition, %error, "the old log of a moved replica could not be removed");
         }
-        let (from, to) = (
-            self.dirs[current.dir].path.display(),
-            self.dirs[future.dir].path.display(),
-        );
+        let from = self.dirs[current.dir].path.display();
+        let to = self.dirs[future.dir].path.display();
         tracing::info!(%topic_partition, %from, %to, "moved the replica");
         Ok(Some(log))
     }
@@ -508,10 +504,8 @@ impl LogDirs {
         // Copy the producer state now for the snapshot, and again below for the in-memory part.
         continue_producers(&future.log)?;
         future.log.close()?;
-        let (from, path) = (
-            make_room(&future.log.dir())?,
-            dir.path.join(topic_partition.to_string()),
-        );
+        let from = make_room(&future.log.dir())?;
+        let path = dir.path.join(topic_partition.to_string());
         let options = LogOptions {
             log_start_offset,
             recovery_point: future.log.recovery_point(),

@@ -232,7 +232,8 @@ impl LogDirs {
         hosted: &HostedLog,
         suffix: &str,
     ) -> Result<PathBuf, StorageError> {
-        let (dir, topic_partition) = (&self.dirs[hosted.dir], hosted.log.topic_partition());
+        let dir = &self.dirs[hosted.dir];
+        let topic_partition = hosted.log.topic_partition();
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
         let _paused = hosted.log.cleaning().abort_and_pause();

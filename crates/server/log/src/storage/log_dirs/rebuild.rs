@@ -133,7 +133,8 @@ impl LogDirs {
 
         let dir = &self.dirs[current.dir].path;
         // Require 25% headroom, so that the copy does not fill the disk.
-        let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
+        let needed = log.size_bytes() + log.size_bytes() / 4;
+        let available = fs::space(dir)?.1;
         if needed > available {
             return Err(repair_error(format_args!(
                 "rebuilding the log needs {needed} bytes in {}, but only {available} are free",
@@ -180,10 +181,8 @@ impl LogDirs {
         sources: &'a [&'a dyn Source],
         start: i64,
     ) -> Result<LogRebuild<'a>, RepairError> {
-        let (mut rebuild, own_start) = (
-            self.begin_rebuild(log, sources)?,
-            log.local_log_start_offset(),
-        );
+        let mut rebuild = self.begin_rebuild(log, sources)?;
+        let own_start = log.local_log_start_offset();
         rebuild.copy.log.truncate_fully_and_start_at(start)?;
         rebuild
             .own_from
@@ -200,7 +199,8 @@ impl LogRebuild<'_> {
             return self.copy_from_leader(offsets.end);
         }
 
-        let (current, copy) = (&self.current.log, &self.copy.log);
+        let current = &self.current.log;
+        let copy = &self.copy.log;
         if let Some(backfill) = &self.backfill {
             if current.local_log_start_offset() != backfill.end
                 || current.config().cleanup_policy.compact != copy.config().cleanup_policy.compact
@@ -267,7 +267,8 @@ impl LogRebuild<'_> {
 
     /// Switches to copying the log's own batches. Returns false if corruption is still ahead.
     fn switch_to_local_log(&self) -> Result<bool, RepairError> {
-        let (current, copy) = (&self.current.log, &self.copy.log);
+        let current = &self.current.log;
+        let copy = &self.copy.log;
         // This log may have dropped the marker of a transaction that is open in the copy.
         let first_open = || {
             copy.active_producers()
@@ -298,7 +299,8 @@ impl LogRebuild<'_> {
     }
 
     fn copy_local_batches(&self, offset: i64) -> Result<bool, RepairError> {
-        let (current, copy) = (&self.current.log, &self.copy.log);
+        let current = &self.current.log;
+        let copy = &self.copy.log;
         match current.read_verified(
             offset,
             COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize),
@@ -367,7 +369,8 @@ impl LogRebuild<'_> {
 
     /// Copies the rest, quarantines the damage and replaces the log. The caller prevents appends.
     pub fn finish(&mut self) -> Result<Arc<Log>, RepairError> {
-        let (dirs, current) = (self.dirs, &self.current.log);
+        let dirs = self.dirs;
+        let current = &self.current.log;
         let topic_partition = current.topic_partition();
         // Appends are blocked now, so stop fetching from other replicas.
         self.sources = &[];
@@ -395,7 +398,8 @@ impl LogRebuild<'_> {
                 damage::quarantine(&damage.path, damage.bytes.clone(), aside)
             })?;
         }
-        let (dir, has_made_room) = (&dirs.dirs[self.current.dir], Cell::new(false));
+        let dir = &dirs.dirs[self.current.dir];
+        let has_made_room = Cell::new(false);
         let make_room = |copy: &Path| {
             let future = dir
                 .path

@@ -164,14 +164,16 @@ impl Scrub {
             .find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
         let Some(segment) = segment else {
             self.left.pop_first();
-            (self.offset, self.within) = (0, None);
+            self.offset = 0;
+            self.within = None;
             return 0;
         };
         let within = self
             .within
             .take()
             .filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
-        let (from, end) = (within.map_or(segment.start(), |(_, at)| at), segment.end());
+        let from = within.map_or(segment.start(), |(_, at)| at);
+        let end = segment.end();
         let is_listed = |log: &Arc<Log>| {
             log.is_open()
                 && log

@@ -310,7 +310,8 @@ fn a_recreated_partition_inherits_no_state() {
 fn a_replica_is_created_in_its_preferred_directory() {
     let node = Node::new(2);
     let dirs = node.start();
-    let (first, second) = (Uuid::from_u128(1000), Uuid::from_u128(1001));
+    let first = Uuid::from_u128(1000);
+    let second = Uuid::from_u128(1001);
     assert!(matches!(
         dirs.begin_move(&tp(0), node.dirs[1].path()),
         Err(MoveError::NoReplica)
@@ -508,7 +509,8 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
         produce(&log, &plain_batch(START_MS + n, &["a value"]));
     }
     log.delete_records_before(3).expect("deleted");
-    let (from, to) = (node.dirs[0].path(), node.dirs[1].path());
+    let from = node.dirs[0].path();
+    let to = node.dirs[1].path();
     assert!(dirs.begin_move(&tp(0), to).expect("begun"));
     assert_eq!(
         dirs.copy_to_future(&tp(0), 100).expect("copied"),
@@ -634,10 +636,8 @@ fn of_two_logs_of_a_partition_the_longer_is_kept() {
         dirs.shutdown(1);
     }
     // The state after a crash between the two renames of a move.
-    let (from, to) = (
-        node.dirs[0].path().join("t-0"),
-        node.dirs[1].path().join("t-0"),
-    );
+    let from = node.dirs[0].path().join("t-0");
+    let to = node.dirs[1].path().join("t-0");
     fs::create_dir_all(&to).expect("created");
     fs::write(
         &to.join("partition.metadata"),

@@ -57,7 +57,8 @@ impl LogDirs {
             // A quota does not show in the free space, and may leave enough for a small file.
             let content = vec![1; if dir.health.is_full() { 1 << 20 } else { 4096 }];
             let write = move || {
-                let (_turn, file) = (turn, path.join(WRITE_TEST_FILE));
+                let _turn = turn;
+                let file = path.join(WRITE_TEST_FILE);
                 fs::space(&path).is_ok_and(has_room)
                     && fs::write_synced(&file, &content)
                         .and(fs::remove_file(&file))

@@ -361,11 +361,9 @@ fn histories_of_a_flipped_checkpoint() {
                 model.append(false).expect("appended");
             }
             model.stop_cleanly();
-            let (dir, end, tp) = (
-                model.disk.dir(),
-                model.expected.log_end_offset,
-                TopicPartition::new("t", 0),
-            );
+            let dir = model.disk.dir();
+            let end = model.expected.log_end_offset;
+            let tp = TopicPartition::new("t", 0);
             let write = |name: &str, offset| {
                 fs::write(
                     &dir.join(name),
@@ -384,10 +382,8 @@ fn histories_of_a_flipped_checkpoint() {
                 .for_each(|(name, offset)| write(name, offset));
             let path = dir.join(names[model.random.below(3) as usize]);
             let size = fs::size(&path).expect("read").expect("there") as usize;
-            let (byte, bit) = (
-                model.random.below(size as u64) as usize,
-                model.random.below(8) as u32,
-            );
+            let byte = model.random.below(size as u64) as usize;
+            let bit = model.random.below(8) as u32;
             faults::flip_bit(&path, byte, bit);
             model
                 .event_log

@@ -25,11 +25,9 @@ pub(super) struct LogContent {
 
 impl LogContent {
     fn read(log: &Log, max_bytes: usize) -> LogContent {
-        let (mut found, start, end) = (
-            LogContent::default(),
-            log.log_start_offset(),
-            log.log_end_offset(),
-        );
+        let mut found = LogContent::default();
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
         let mut offset = start;
         while offset < end {
             let bytes = bytes_of(
@@ -144,7 +142,8 @@ impl Model {
 }
 
 fn offsets_are_between_what_was_synced_and_what_was_written(expected: &ExpectedBounds, log: &Log) {
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let start = log.log_start_offset();
+    let end = log.log_end_offset();
     assert!(start <= end);
     // A later log start is allowed only if no synced record precedes it.
     let starts = (expected.checkpointed_start..=expected.log_start_offset).contains(&start)
@@ -197,7 +196,8 @@ fn offsets_grow(found: &LogContent) {
 }
 
 fn removed_records_stay_removed(model: &mut Model, log: &Log, found: &LogContent) {
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let start = log.log_start_offset();
+    let end = log.log_end_offset();
     let gone: BTreeSet<i64> = model
         .written
         .range(start, end)
@@ -296,7 +296,8 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &LogContent) {
 
 /// Every producer with a batch in the log continues with the sequence number after its last one.
 fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let start = log.log_start_offset();
+    let end = log.log_end_offset();
     let active: BTreeMap<i64, i32> = log
         .active_producers()
         .iter()
@@ -357,9 +358,11 @@ fn last_stable_offset_precedes_open_transactions(
     log: &Log,
     transactions: &Transactions,
 ) {
-    let (start, high_watermark) = (log.log_start_offset(), log.high_watermark());
+    let start = log.log_start_offset();
+    let high_watermark = log.high_watermark();
     assert_eq!(high_watermark, model.high_watermark.max(start));
-    let (mut lowest, mut highest) = (high_watermark, high_watermark);
+    let mut lowest = high_watermark;
+    let mut highest = high_watermark;
     for transaction in &transactions.all {
         let ends = transaction.marker.map_or(i64::MAX, |(offset, _)| offset);
         if ends >= high_watermark {
@@ -399,7 +402,8 @@ fn only_what_was_committed_is_read_committed(
     transactions: &Transactions,
     read: &ReadCommitted,
 ) {
-    let (began_at, stable) = (model.began_at, found.committed_end(log));
+    let began_at = model.began_at;
+    let stable = found.committed_end(log);
     let expected = found
         .records
         .iter()
@@ -522,7 +526,8 @@ fn assert_open_transactions_intact(log: &Log, found: &LogContent, transactions: 
 /// Checks a round of retention that began at `start` with a log of `size_bytes`.
 pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
     let (log, config) = (model.log(), &model.config);
-    let (new_start, high_watermark) = (log.log_start_offset(), log.high_watermark());
+    let new_start = log.log_start_offset();
+    let high_watermark = log.high_watermark();
     assert!((start..=high_watermark.max(start)).contains(&new_start));
     let is_too_large =
         |bytes: u64| u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit);

@@ -137,10 +137,8 @@ impl Model {
                 -1
             }
         };
-        let (retention_ms, retention_bytes) = (
-            chosen(if compact { 2 * DAY_MS } else { 10_000 }),
-            chosen(1500),
-        );
+        let retention_ms = chosen(if compact { 2 * DAY_MS } else { 10_000 });
+        let retention_bytes = chosen(1500);
         let config = LogConfig {
             // The largest batch fits into the smallest segment.
             segment_bytes: 700 + random.below(1500) as i32,
@@ -249,11 +247,9 @@ impl Model {
             ..
         } = self.expected;
         self.began_at = self.began_at.max(log_start_offset);
-        let (from, hw, epoch) = (
-            before.log_end_offset,
-            self.high_watermark,
-            self.leader_epoch,
-        );
+        let from = before.log_end_offset;
+        let hw = self.high_watermark;
+        let epoch = self.leader_epoch;
         self.event_log.push(format!(
             "action {action}: start {log_start_offset}, synced {synced_end}, hw {hw}, end {from} \
              -> {log_end_offset}, epoch {epoch}{}",
@@ -313,7 +309,8 @@ impl Model {
         let mut builder = BatchBuilder::new(compression)
             .producer(producer_id, 0, sequence)
             .transactional(transactional);
-        let (at_ms, first) = (self.now_ms(), self.expected.log_end_offset);
+        let at_ms = self.now_ms();
+        let first = self.expected.log_end_offset;
         for offset in first..=first + self.random.below(4) as i64 {
             let timestamp = at_ms + self.random.below(20) as i64 - 5;
             let key = format!("k{}", self.random.below(8));
@@ -385,11 +382,9 @@ impl Model {
         let Some(&producer_id) = open.get(self.random.below(open.len() as u64) as usize) else {
             return Ok(());
         };
-        let (commit, timestamp, offset) = (
-            self.random.one_in(2),
-            self.now_ms(),
-            self.expected.log_end_offset,
-        );
+        let commit = self.random.one_in(2);
+        let timestamp = self.now_ms();
+        let offset = self.expected.log_end_offset;
         let mut builder = BatchBuilder::new(Compression::None)
             .producer(producer_id, 0, -1)
             .transactional(true)
@@ -397,7 +392,8 @@ impl Model {
         builder
             .append_control(timestamp, &ControlRecord::end_transaction(commit, 1))
             .expect("a small record");
-        let (at_ms, what) = (timestamp, RecordKind::Marker { commit });
+        let at_ms = timestamp;
+        let what = RecordKind::Marker { commit };
         let marker = WrittenRecord {
             timestamp,
             at_ms,
@@ -414,7 +410,8 @@ impl Model {
 
     /// Replicates the log up to its end, or to some earlier batch.
     fn replicate(&mut self) {
-        let (from, end) = (self.high_watermark, self.expected.log_end_offset);
+        let from = self.high_watermark;
+        let end = self.expected.log_end_offset;
         let wanted = from + self.random.below((end - from) as u64 + 1) as i64;
         let reached = if self.random.one_in(2) {
             Some(end)
@@ -491,7 +488,8 @@ impl Model {
     }
 
     fn delete_old_segments(&mut self) -> Result<(), StorageError> {
-        let (start, size_bytes) = (self.expected.log_start_offset, self.log().size_bytes());
+        let start = self.expected.log_start_offset;
+        let size_bytes = self.log().size_bytes();
         let deleted = self.log().delete_old_segments();
         self.expected.log_start_offset = self.log().log_start_offset();
         deleted?;

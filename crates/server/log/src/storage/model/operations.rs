@@ -47,10 +47,8 @@ fn crash_at_each_step(
     for operations in 0.. {
         let mut is_done = false;
         for seed in 0..seeds {
-            let (disk, mut random) = (
-                SimulatedDisk::new(),
-                Random::new(first_seed + operations * seeds + seed),
-            );
+            let disk = SimulatedDisk::new();
+            let mut random = Random::new(first_seed + operations * seeds + seed);
             let options = || LogOptions {
                 dir: disk.dir().join("t-0"),
                 ..fixture.options()

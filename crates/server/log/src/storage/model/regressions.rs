@@ -19,7 +19,8 @@ fn numbered_batch(producer_id: i64, sequence: i32, count: usize) -> Vec<u8> {
 #[test]
 fn a_truncated_producer_snapshot_does_not_reappear() {
     for seed in 0..20 {
-        let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
+        let disk = SimulatedDisk::new();
+        let fixture = Fixture::new(LogConfig::default());
         let options = || LogOptions {
             dir: disk.dir().join("t-0"),
             ..fixture.options()
@@ -62,7 +63,8 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
 #[test]
 fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     for seed in 0..20 {
-        let (disk, fixture) = (SimulatedDisk::new(), Fixture::new(LogConfig::default()));
+        let disk = SimulatedDisk::new();
+        let fixture = Fixture::new(LogConfig::default());
         let options = || LogOptions {
             dir: disk.dir().join("t-0"),
             ..fixture.options()

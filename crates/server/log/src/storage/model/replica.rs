@@ -51,7 +51,8 @@ impl ExpectedLog {
                 .cloned()
                 .collect()
         };
-        let (live, kept) = (from(&self.records), from(&found.records));
+        let live = from(&self.records);
+        let kept = from(&found.records);
         let is_lost = |(offset, _): &(i64, String)| *offset < self.synced_end.max(end);
         let begins_right = (starts.0..=starts.1).contains(&found.start)
             || (found.records.is_empty() && found.start < starts.0);
@@ -97,7 +98,8 @@ impl Replica {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         });
-        let (random, expected) = (Random::new(seed), ExpectedLog::default());
+        let random = Random::new(seed);
+        let expected = ExpectedLog::default();
         let mut replica = Replica {
             random,
             disks,
@@ -178,7 +180,8 @@ impl Replica {
     }
 
     fn run_action(&mut self, log: &Log, action: u64) -> StepResult {
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
         match action {
             0..=9 => return (0..=self.random.below(4)).try_for_each(|_| self.append(log)),
             10 => {
@@ -242,10 +245,8 @@ impl Replica {
             1..=10 => self.random.below(5) as i64,
             _ => 0,
         };
-        let (offset, value) = (
-            log.log_end_offset() + gap,
-            self.random.below(1 << 30).to_string(),
-        );
+        let offset = log.log_end_offset() + gap;
+        let value = self.random.below(1 << 30).to_string();
         self.expected.records.push((offset, value.clone()));
         log.append_as_follower(&replicated_batch(offset, self.leader_epoch, &value))?;
         log.maybe_increment_high_watermark(offset + 1);
@@ -270,7 +271,8 @@ impl Replica {
     }
 
     fn restart(&mut self) {
-        let (dirs, how) = (self.dirs.take().expect("running"), self.random.below(4));
+        let dirs = self.dirs.take().expect("running");
+        let how = self.random.below(4);
         self.event_log.push(format!("stop {how}"));
         let synced_end = self.expected.synced_end;
         if how == 0 {
@@ -313,7 +315,8 @@ impl Replica {
     fn start_and_check(&mut self, allowed: &[&ExpectedLog], starts: (i64, i64)) {
         self.start();
         let log = self.log();
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
         let records = records_from(&log, start, 1000, FetchIsolation::LogEnd).into_iter();
         let records = records.map(|record| {
             (

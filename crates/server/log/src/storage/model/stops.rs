@@ -15,7 +15,8 @@ impl Model {
         let log = self.log.take().expect("open");
         log.close().expect("closed");
         self.expected.checkpointed_start = self.expected.log_start_offset;
-        let (recovery_point, cleaned_to) = (log.recovery_point(), log.cleaning().cleaned_to());
+        let recovery_point = log.recovery_point();
+        let cleaned_to = log.cleaning().cleaned_to();
         drop(log);
         if self.random.one_in(4) {
             invariants::assert_closed_log_passes_check(self);
@@ -69,7 +70,8 @@ impl Model {
     pub(super) fn run_on_full_disk(&mut self) {
         faults::set_free_space(self.random.below(1200));
         for _ in 0..=self.random.below(4) {
-            let (before, end) = (self.expected, self.log().log_end_offset());
+            let before = self.expected;
+            let end = self.log().log_end_offset();
             let Err(error) = self.step() else { continue };
             self.refused += 1;
             self.allow_partial_step(before);

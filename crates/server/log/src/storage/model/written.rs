@@ -111,8 +111,8 @@ impl WriteHistory {
 
     /// Returns the transactions of a log that ends at `end`.
     pub(super) fn transactions(&self, end: i64) -> Transactions {
-        let (mut all, mut open): (Vec<Transaction>, BTreeMap<i64, usize>) =
-            (Vec::new(), BTreeMap::new());
+        let mut all: Vec<Transaction> = Vec::new();
+        let mut open: BTreeMap<i64, usize> = BTreeMap::new();
         for (offset, record) in self.range(0, end) {
             match record.what {
                 RecordKind::Data { .. } if record.transactional => {

@@ -171,11 +171,9 @@ impl ProducerAppend {
         batch: &ProducerBatch,
         tp: &TopicPartition,
     ) -> Result<(), AppendError> {
-        let (first, epoch, current_epoch) = (
-            batch.base_sequence,
-            batch.producer_epoch,
-            self.updated.producer_epoch,
-        );
+        let first = batch.base_sequence;
+        let epoch = batch.producer_epoch;
+        let current_epoch = self.updated.producer_epoch;
         if let Some(verification) = &self.verification {
             if verification.supports_epoch_bump && first != 0 && !self.known_has_batches {
                 return Err(AppendError::OutOfOrderSequence(format!(

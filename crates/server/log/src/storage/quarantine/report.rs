@@ -63,11 +63,9 @@ impl ReportedEntry {
         let entry = |it: &Value| {
             let [path, topic, kind, note] =
                 ["path", "topic", "kind", "note"].map(|name| it[name].as_str().map(str::to_owned));
-            let (partition, bytes, expires_at_ms) = (
-                it["partition"].as_i64()?,
-                it["bytes"].as_u64()?,
-                it["expiresAtMs"].as_i64(),
-            );
+            let partition = it["partition"].as_i64()?;
+            let bytes = it["bytes"].as_u64()?;
+            let expires_at_ms = it["expiresAtMs"].as_i64();
             Some(ReportedEntry {
                 path: path?,
                 topic: topic?,

@@ -42,7 +42,8 @@ impl Segment {
         read: &dyn Fn(u64),
         before_cut: &dyn Fn(Boundary) -> Result<(), StorageError>,
     ) -> Result<RecoveryResult, StorageError> {
-        let (size, end) = (self.size_bytes(), self.end());
+        let size = self.size_bytes();
+        let end = self.end();
         let file = self.file()?;
         fs::empty_if_unreadable(|| self.reject_old_messages(&file, size))?;
         self.damage.forget(&mut self.damage.list(), |_| true);
@@ -78,11 +79,9 @@ impl Segment {
                     };
                     let next = self.boundary_after_bad_block(at, end, &error)?;
                     skipped.push((at..next, error.reason.to_string()));
-                    (batches, next_offset, late) = (
-                        BatchScanner::new(&file, self.path(), next.position, size),
-                        next.offset,
-                        None,
-                    );
+                    batches = BatchScanner::new(&file, self.path(), next.position, size);
+                    next_offset = next.offset;
+                    late = None;
                     // Index the next batch, so that later scans can start after the block.
                     inner.bytes_since_last_index_entry = self.index_interval_bytes + 1;
                     continue;
@@ -210,7 +209,8 @@ impl Segment {
         if ascending && self.can_index(header.last_offset()) {
             Ok(())
         } else {
-            let (first, last) = (header.base_offset, header.last_offset());
+            let first = header.base_offset;
+            let last = header.last_offset();
             Err(BatchError::InvalidBatch(format!(
                 "batch offsets {first} to {last} are invalid for next offset {next_offset}"
             )))
@@ -294,7 +294,8 @@ impl Segment {
         if !inner.txn_index.is_sane()? {
             return Ok(false);
         }
-        let (file, size) = (self.file()?, self.size_bytes());
+        let file = self.file()?;
+        let size = self.size_bytes();
         for n in 0..inner.txn_index.file.len() {
             let txn = inner.txn_index.entry(n)?;
             let mut batch_at = |offset| {

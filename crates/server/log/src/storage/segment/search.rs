@@ -88,7 +88,8 @@ impl Segment {
     /// like a gap, so the batches around a gap are verified.
     #[cold]
     fn find_verified(&self, offset: i64, end: u64) -> Result<OffsetLookup, StorageError> {
-        let (mut is_surveyed, mut trusts_index) = (false, true);
+        let mut is_surveyed = false;
+        let mut trusts_index = true;
         loop {
             let known = self.damage();
             let floor = known
@@ -114,7 +115,8 @@ impl Segment {
                 is_surveyed = true;
                 NextHeader::End
             } else {
-                let (file, entry) = (self.file()?, self.inner().offset_index.lookup(offset)?);
+                let file = self.file()?;
+                let entry = self.inner().offset_index.lookup(offset)?;
                 let indexed = if trusts_index && entry.1 > floor.position {
                     self.headers_at(&file, entry, stop)?
                 } else {
@@ -223,16 +225,14 @@ impl Segment {
                 NextHeader::Batch(located) => visit(&located)?,
                 NextHeader::End => return Ok(()),
                 NextHeader::Unreadable(position) => headers.seek_with(|window, end| {
-                    let (at, end) = (
-                        Boundary {
-                            position,
-                            ..self.start()
-                        },
-                        Boundary {
-                            position: end,
-                            offset: i64::MAX,
-                        },
-                    );
+                    let at = Boundary {
+                        position,
+                        ..self.start()
+                    };
+                    let end = Boundary {
+                        position: end,
+                        offset: i64::MAX,
+                    };
                     Ok(find_next_valid_boundary(window, at, end, |_, _| Ok(false))?.position)
                 })?,
             }
@@ -262,7 +262,8 @@ impl Segment {
         inner: &mut Inner,
         entry: TimestampOffset,
     ) -> Result<Option<bool>, StorageError> {
-        let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
+        let file = self.file()?;
+        let from = inner.offset_index.lookup(entry.offset)?;
         Ok(
             match self.find_batch_at_or_after(
                 self.headers_from(&file, from, self.size_bytes())?,
@@ -333,7 +334,8 @@ impl Segment {
             let last = inner.offset_index.last()?.0;
             inner.offset_index.lookup(last - 1)?
         };
-        let (mut next_offset, mut would_end) = (self.base_offset, None);
+        let mut next_offset = self.base_offset;
+        let mut would_end = None;
         self.visit_readable_headers(entry, |header| {
             would_end = next_offset.checked_add(i64::from(header.last_offset_delta) + 1);
             next_offset = header.next_offset();
@@ -376,7 +378,8 @@ impl Segment {
         if let Some(known) = self.inner().latest.next_offset() {
             return Ok(known);
         }
-        let ((next_offset, position), end) = (self.read_end()?, self.end());
+        let (next_offset, position) = self.read_end()?;
+        let end = self.end();
         if next_offset == end.offset || (position == end.position && end.offset == i64::MAX) {
             return Ok(next_offset);
         }
@@ -405,10 +408,12 @@ impl Segment {
         }
         let last = self.inner().offset_index.last()?;
         let file = self.file()?;
-        let (mut next_offset, mut end) = (self.base_offset, 0);
+        let mut next_offset = self.base_offset;
+        let mut end = 0;
         let mut headers = self.headers_from(&file, last, size)?;
         while let NextHeader::Batch(LocatedHeader { header, position }) = headers.next()? {
-            (next_offset, end) = (header.next_offset(), position + header.size_bytes() as u64);
+            next_offset = header.next_offset();
+            end = position + header.size_bytes() as u64;
         }
         Ok((next_offset, end))
     }
@@ -466,13 +471,11 @@ impl Segment {
         let Some(first) = self.translate_offset(from, size)? else {
             return Ok(None);
         };
-        let (mut at, mut found) = (
-            Boundary {
-                position: first.position,
-                offset: first.base_offset.min(from).max(self.base_offset),
-            },
-            None,
-        );
+        let mut at = Boundary {
+            position: first.position,
+            offset: first.base_offset.min(from).max(self.base_offset),
+        };
+        let mut found = None;
         while found.is_none() {
             let verified = if at.position < size {
                 self.verify(at, size.min(at.position + STEP_BYTES))?
@@ -529,7 +532,9 @@ impl Segment {
         mut visit: impl FnMut(&BatchHeader, Option<&BatchView<'_>>) -> Result<bool, StorageError>,
     ) -> Result<bool, StorageError> {
         const STEP_BYTES: u64 = 256 << 10;
-        let (size, mut has_passed_damage, mut goes_on) = (self.size_bytes(), false, true);
+        let size = self.size_bytes();
+        let mut has_passed_damage = false;
+        let mut goes_on = true;
         let mut offset = match self.headers(&*self.file()?, from, size).next()? {
             NextHeader::Batch(first) => first.header.base_offset.max(self.base_offset),
             NextHeader::End | NextHeader::Unreadable(_) => self.base_offset,
@@ -557,10 +562,12 @@ impl Segment {
                 .damage_from(next.position)
                 .filter(|damage| goes_on && start_boundary(damage).position <= next.position)
             {
-                (has_passed_damage, next) = (true, end_boundary(&damage));
+                has_passed_damage = true;
+                next = end_boundary(&damage);
             }
             goes_on &= next.position > from;
-            (from, offset) = (next.position, next.offset);
+            from = next.position;
+            offset = next.offset;
         }
         Ok(has_passed_damage)
     }

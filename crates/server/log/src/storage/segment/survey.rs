@@ -115,7 +115,8 @@ impl Segment {
         from: Boundary,
         until: u64,
     ) -> Result<Boundary, StorageError> {
-        let (file, end) = (self.file()?, self.end());
+        let file = self.file()?;
+        let end = self.end();
         let mut window = self.window(&file, end.position, until.saturating_sub(from.position));
         let stop = self
             .damage_from(from.position)
@@ -182,11 +183,9 @@ impl Segment {
         from: Boundary,
         until: u64,
     ) -> Result<Boundary, StorageError> {
-        let (path, end, next) = (
-            self.file.current_path(),
-            self.end(),
-            self.damage_from(from.position),
-        );
+        let path = self.file.current_path();
+        let end = self.end();
+        let next = self.damage_from(from.position);
         if let Some(damage) = next
             .as_ref()
             .filter(|damage| damage.bytes.start <= from.position)
@@ -206,7 +205,9 @@ impl Segment {
         };
         let verified = self.verify(from, until)?;
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
-            let (path, position, problem) = (path.display(), fault.at.position, fault.problem);
+            let path = path.display();
+            let position = fault.at.position;
+            let problem = fault.problem;
             if fault.is_unreadable {
                 damage::report_damage(
                     self.path(),
@@ -229,7 +230,8 @@ impl Segment {
 
     fn rewrite_from_page_cache(&self, bytes: Range<u64>) -> Result<(), StorageError> {
         {
-            let (_untruncated, file) = (self.damage.list(), self.file()?);
+            let _untruncated = self.damage.list();
+            let file = self.file()?;
             let mut content =
                 vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
             let read = fs::read_at(&file, self.path(), &mut content, bytes.start)?;
@@ -302,7 +304,8 @@ impl Segment {
     /// Narrows the corrupt range at the end of an unclosed log, and excludes its padding. A normal
     /// survey reports trailing batches as corrupt if they are unindexed and followed by more bytes.
     pub(in crate::storage) fn survey_unclosed_end(&self) -> Result<(), StorageError> {
-        let (mut known, end) = (self.damage.list(), self.end());
+        let mut known = self.damage.list();
+        let end = self.end();
         let Some(last) = known
             .last()
             .filter(|damage| damage.bytes.end == end.position && !damage.bytes.is_empty())
@@ -348,7 +351,8 @@ impl Segment {
 
     /// Records that the offsets from `offset` up to the next segment are lost.
     pub(in crate::storage) fn record_hole(&self, offset: i64) {
-        let (mut known, end) = (self.damage.list(), self.end());
+        let mut known = self.damage.list();
+        let end = self.end();
         self.add_damage(
             &mut known,
             Boundary { offset, ..end }..end,
@@ -395,7 +399,8 @@ impl Segment {
         offset: i64,
         end: Boundary,
     ) -> Result<Boundary, StorageError> {
-        let (mut below, mut nearest) = (offset, None);
+        let mut below = offset;
+        let mut nearest = None;
         loop {
             let (last_offset, position) =
                 self.inner().offset_index.lookup(below.saturating_sub(1))?;

@@ -58,7 +58,8 @@ impl Segment {
     ) -> Result<Boundary, StorageError> {
         self.bad_blocks
             .add(error.bad_block().unwrap_or(at.position));
-        let (file, is_last) = (self.file()?, end.offset == i64::MAX);
+        let file = self.file()?;
+        let is_last = end.offset == i64::MAX;
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
         let next = find_next_valid_boundary(&mut windows[0], at, end, |_, _| Ok(false))?;
         if next != end || !is_last {
@@ -136,7 +137,8 @@ impl Segment {
 
     /// Rereads the bad blocks and unmarks any that have recovered. Returns true if any did.
     pub(in crate::storage) fn retry_bad_blocks(&self) -> Result<bool, StorageError> {
-        let (file, size) = (self.file()?, self.size_bytes());
+        let file = self.file()?;
+        let size = self.size_bytes();
         let mut readable = self.bad_blocks.all();
         readable.retain(|bad| {
             ReadWindow::with_read_size(&file, self.path(), size, 0)

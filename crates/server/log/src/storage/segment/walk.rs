@@ -154,7 +154,9 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         &mut self,
         until: u64,
     ) -> Result<Result<Boundary, InvalidBatch>, StorageError> {
-        let (first, mut first_end, mut verified) = (self.at.position, None, self.at);
+        let first = self.at.position;
+        let mut first_end = None;
+        let mut verified = self.at;
         while self.at.position
             < self
                 .end
@@ -209,7 +211,8 @@ pub(super) fn find_trailing_batches(
     let mut found = None;
     let first = find_next_valid_boundary(window, at, end, |_, position| {
         let mut walk = BatchWalker::new(ahead, Boundary { position, ..at }, end);
-        let (is_passed, next) = (walk.step(0)?.is_ok(), walk.at);
+        let is_passed = walk.step(0)?.is_ok();
+        let next = walk.at;
         if !is_passed || walk.step(u64::MAX)?.is_ok() {
             return Ok(false);
         }

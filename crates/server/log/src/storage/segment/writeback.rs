@@ -56,7 +56,8 @@ impl Segment {
         if !self.writeback.next_step(self.size_bytes()).is_empty()
             && !self.writeback.is_queued.swap(true, Ordering::AcqRel)
         {
-            let (segment, health) = (Arc::downgrade(self), Arc::clone(dir));
+            let segment = Arc::downgrade(self);
+            let health = Arc::clone(dir);
             dir.writeback_pool.submit(Box::new(move || {
                 let Some(segment) = segment.upgrade() else {
                     return;
@@ -129,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_failed_writeback_fails_the_next_sync() {
-        let (dir, batch) = (tempfile::tempdir().expect("a directory"), large_batch());
+        let dir = tempfile::tempdir().expect("a directory");
+        let batch = large_batch();
         let segment = Segment::new_empty(dir.path(), 0, &LogConfig::default(), START_MS);
         segment
             .append(

@@ -246,7 +246,9 @@ pub(super) fn write_quorum(
             (quorum.high_watermark - 1) as f64,
         );
     }
-    let (seconds, measures, before) = (now.seconds_since(earlier), &now.quorum, &earlier.quorum);
+    let seconds = now.seconds_since(earlier);
+    let measures = &now.quorum;
+    let before = &earlier.quorum;
     let rate = |records: i64| {
         if seconds > 0.0 {
             records as f64 / seconds

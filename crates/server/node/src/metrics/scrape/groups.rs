@@ -124,7 +124,9 @@ pub(super) async fn write_groups(
         ],
     );
 
-    let (mut members, mut readers, mut partitions) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+    let mut members = BTreeMap::new();
+    let mut readers = Vec::new();
+    let mut partitions = BTreeSet::new();
     for (group, detail) in groups {
         let label = match detail {
             Detail::Summed => SUMMED_GROUPS,
@@ -259,7 +261,8 @@ async fn look_up_next_records(
     logs: &Logs<'_>,
     limit: usize,
 ) {
-    let (mut wanted, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut wanted = Vec::new();
+    let mut seen = BTreeSet::new();
     for &(_, _, topic, offsets) in readers.iter().filter(|it| it.1 != Detail::Summed) {
         let mut behind = Vec::new();
         for &offset in offsets {

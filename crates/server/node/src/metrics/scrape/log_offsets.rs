@@ -85,7 +85,8 @@ async fn ask_other_leaders(
                 .push(asked);
         }
     }
-    let (mut calls, deadline) = (JoinSet::new(), Instant::now() + TIMEOUT);
+    let mut calls = JoinSet::new();
+    let deadline = Instant::now() + TIMEOUT;
     for (leader, topics) in by_leader {
         let topics = topics
             .into_iter()

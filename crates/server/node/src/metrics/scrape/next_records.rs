@@ -39,10 +39,12 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
         .denied_since
         .is_none_or(|since| since.elapsed() > DENIAL_RETRY)
     {
-        (cache.denied, cache.denied_since) = (BTreeSet::new(), Some(Instant::now()));
+        cache.denied = BTreeSet::new();
+        cache.denied_since = Some(Instant::now());
     }
     // Look up each group's most lagging partition per topic first, in case a scrape limit is hit.
-    let (mut largest, mut others) = (Vec::new(), Vec::new());
+    let mut largest = Vec::new();
+    let mut others = Vec::new();
     for positions in readers {
         positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
         for (rank, (partition, position)) in positions.iter_mut().enumerate() {
@@ -78,7 +80,8 @@ impl Fetcher for LeaderFetcher<'_> {
         isolation: IsolationLevel,
         deadline: Instant,
     ) -> BoxFuture<'_, Vec<FetchableTopicResponse>> {
-        let (mut local, mut by_leader) = (Vec::new(), BTreeMap::<i32, PartitionFetches>::new());
+        let mut local = Vec::new();
+        let mut by_leader = BTreeMap::<i32, PartitionFetches>::new();
         for (topic, fetch) in wanted {
             match self.0.inter_broker.leader(&topic, fetch.partition) {
                 Some(LeaderLocation::ThisBroker) => local.push((topic, fetch)),
@@ -88,12 +91,11 @@ impl Fetcher for LeaderFetcher<'_> {
                 None => {}
             }
         }
-        let (mut fetches, image) = (Fetches::new(), self.0.image());
+        let mut fetches = Fetches::new();
+        let image = self.0.image();
         for (leader, wanted) in by_leader {
-            let (brokers, mut request) = (
-                Arc::clone(&self.0.inter_broker),
-                fetch_request(wanted, isolation),
-            );
+            let brokers = Arc::clone(&self.0.inter_broker);
+            let mut request = fetch_request(wanted, isolation);
             // This id keeps the fetch out of the leader's topic metrics.
             request.replica_state.replica_id = DEBUGGING_REPLICA;
 
@@ -117,7 +119,8 @@ impl Fetcher for LeaderFetcher<'_> {
         }
         let replicas = Arc::clone(&self.0.replicas);
         fetches.spawn_blocking(move || {
-            let (mut topics, mut bytes) = (Vec::new(), 0);
+            let mut topics = Vec::new();
+            let mut bytes = 0;
             for (topic, fetch) in local {
                 if bytes >= MAX_BYTES || Instant::now() + TIMEOUT / 5 >= deadline {
                     break;

@@ -163,10 +163,8 @@ fn leaderless<'a>(
 }
 
 fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
-    let (now_ms, max_timeout_ms) = (
-        broker.clock.now_ms(),
-        i64::from(broker.config().transaction_max_timeout_ms),
-    );
+    let now_ms = broker.clock.now_ms();
+    let max_timeout_ms = i64::from(broker.config().transaction_max_timeout_ms);
     let mut count = |name: &str, help: &str, counts: &dyn Fn(&Replica) -> bool| {
         let count = replicas.iter().filter(|replica| counts(replica)).count();
         out.value(

@@ -6,10 +6,8 @@ use ottla_data_plane::context::Broker;
 use ottla_service::exposition::{Exposition, Labels};
 
 pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
-    let (counters, (shrinks, expands)) = (
-        &broker.replicas.host().counters,
-        broker.metrics.elections.isr_changes(),
-    );
+    let counters = &broker.replicas.host().counters;
+    let (shrinks, expands) = broker.metrics.elections.isr_changes();
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     for (name, help, count) in [
         (
@@ -50,7 +48,8 @@ pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
     ] {
         out.count(&format!("kafka_server_{name}"), help, count as f64);
     }
-    let (mut max_lag, mut failed) = (0_i64, 0_i64);
+    let mut max_lag = 0_i64;
+    let mut failed = 0_i64;
     for partition in broker
         .replicas
         .partitions()

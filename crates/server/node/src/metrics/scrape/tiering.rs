@@ -44,10 +44,8 @@ pub(super) fn tiering(
     }
     let count =
         |counts: fn(&&PartitionReport) -> bool| reports.iter().filter(counts).count() as f64;
-    let (stalled_ms, cache) = (
-        reports.iter().map(|it| it.stalled_ms).max().unwrap_or(0),
-        tiering.storage().stats(),
-    );
+    let stalled_ms = reports.iter().map(|it| it.stalled_ms).max().unwrap_or(0);
+    let cache = tiering.storage().stats();
     for (name, help, value) in [
         (
             "unusable",
@@ -300,10 +298,8 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
             ));
         }
     }
-    let (whole, local) = (
-        rows.iter().map(|row| (&row.0, row.1)),
-        rows.iter().map(|row| (&row.0, row.2)),
-    );
+    let whole = rows.iter().map(|row| (&row.0, row.1));
+    let local = rows.iter().map(|row| (&row.0, row.2));
     out.gauge(
         &format!("{MANAGER_METRIC_PREFIX}retentionsizeinpercent"),
         "The size of both tiers against retention.bytes.",

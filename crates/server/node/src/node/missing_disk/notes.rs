@@ -105,10 +105,8 @@ impl LocationNotes {
         mounts: &Mounts,
     ) -> Result<(), StorageError> {
         let (file, name) = self.file(dir);
-        let (link, meta) = (
-            file.with_extension(LINK_EXTENSION),
-            dir.join(META_PROPERTIES),
-        );
+        let link = file.with_extension(LINK_EXTENSION);
+        let meta = dir.join(META_PROPERTIES);
         let DiskLocation {
             file_system,
             inside,
@@ -154,9 +152,11 @@ impl LocationNote {
             );
             return (!is_deleted).then_some(found);
         }
-        let (then, now) = (&self.place, mounts.place(dir)?);
+        let then = &self.place;
+        let now = mounts.place(dir)?;
         (*then != DiskLocation::default() && *then != now).then(|| {
-            let (was, is) = (&then.file_system, &now.file_system);
+            let was = &then.file_system;
+            let is = &now.file_system;
             format!(
                 "its data lay on another file system ({} on {was}, and now {} on {is})",
                 then.inside, now.inside
@@ -184,11 +184,10 @@ mod tests {
     fn only_a_changed_file_system_indicates_a_missing_disk() {
         let folder = tempfile::tempdir().expect("a directory");
         // A nonexistent directory gets no hard link, which simulates a directory on another disk.
-        let (notes, dir) = (
-            LocationNotes(folder.path().join("notes")),
-            Path::new("/disks/a/data"),
-        );
-        let (disk, bound) = (("/", "/disks/a", "xfs"), ("/srv/kafka", "/disks/a", "xfs"));
+        let notes = LocationNotes(folder.path().join("notes"));
+        let dir = Path::new("/disks/a/data");
+        let disk = ("/", "/disks/a", "xfs");
+        let bound = ("/srv/kafka", "/disks/a", "xfs");
         for (then, now, is_missing) in [
             (&[disk][..], &[disk][..], false),
             (&[disk], &[], true),

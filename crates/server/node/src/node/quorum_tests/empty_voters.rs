@@ -178,16 +178,14 @@ async fn an_empty_voter_votes_only_for_the_most_complete_log_until_its_time_limi
         .start(quorum, None, Vec::new(), Runtimes::new(None))
         .expect("started");
     let is_granted = async |id, end_offset| {
-        let (candidate, log_end) = (
-            ReplicaKey {
-                id,
-                directory_id: Uuid::ZERO,
-            },
-            LogEnd {
-                last_epoch: 1,
-                end_offset,
-            },
-        );
+        let candidate = ReplicaKey {
+            id,
+            directory_id: Uuid::ZERO,
+        };
+        let log_end = LogEnd {
+            last_epoch: 1,
+            end_offset,
+        };
         let response = node
             .controller
             .vote(VoteAsked {

@@ -350,7 +350,8 @@ mod closed_ports {
             let connection = Connection::connect(address, &connection_options(self.id))
                 .await
                 .expect("connected");
-            let (broker_id, broker_epoch) = (self.id, self.epoch);
+            let broker_id = self.id;
+            let broker_epoch = self.epoch;
             let request = BrokerHeartbeatRequest {
                 broker_id,
                 broker_epoch,
@@ -384,7 +385,8 @@ mod closed_ports {
 
         /// Simulates a broker crash, and waits until the broker is fenced.
         async fn die(&mut self, node: &Node) {
-            (self.listener, self.connection) = (None, None);
+            self.listener = None;
+            self.connection = None;
             eventually("fencing", || {
                 (!node.image().cluster.is_active(self.id)).then_some(())
             })
@@ -429,14 +431,14 @@ mod closed_ports {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_broker_is_not_fenced_if_live_brokers_refuse_connections_too() {
         let cluster = Cluster::start(1, 0, &[LONG_SESSIONS]).await;
-        let (mut broken, mut witness) = (
-            FakeBroker::register(&cluster, 11).await,
-            FakeBroker::register(&cluster, 12).await,
-        );
+        let mut broken = FakeBroker::register(&cluster, 11).await;
+        let mut witness = FakeBroker::register(&cluster, 12).await;
         broken.listen(1).await;
         witness.listen(1).await;
         cluster.write("seen").await;
-        (witness.listener, broken.listener, broken.connection) = (None, None, None);
+        witness.listener = None;
+        broken.listener = None;
+        broken.connection = None;
         // Give crash detection time to probe the suspected broker several times.
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(10)).await;

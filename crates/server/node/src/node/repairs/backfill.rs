@@ -69,12 +69,10 @@ fn backfill_leader(
         return Ok(());
     };
     let with_advice = |problem: String| RepairError::Failed(format!("{problem}; {ADVICE}"));
-    let (own_start, mut start) = (
-        log.local_log_start_offset(),
-        tiering
-            .local_retention_start(partition, log)
-            .map_err(with_advice)?,
-    );
+    let own_start = log.local_log_start_offset();
+    let mut start = tiering
+        .local_retention_start(partition, log)
+        .map_err(with_advice)?;
     let peer = match peer_with_oldest_records(Peer::all(broker, partition), own_start) {
         found if has_led || start <= log.log_start_offset() => found.unwrap_or_default(),
         // An earlier leader may have kept more than local retention does now.
@@ -131,7 +129,8 @@ fn backfill_follower(
     log: &Arc<Log>,
     drains: bool,
 ) -> Result<(), RepairError> {
-    let (own_start, followed) = (log.local_log_start_offset(), partition.leader_to_follow());
+    let own_start = log.local_log_start_offset();
+    let followed = partition.leader_to_follow();
     let source = Peer::all(broker, partition)
         .into_iter()
         .find(|it| followed.is_some_and(|(id, _)| id == it.id));
@@ -179,7 +178,8 @@ fn copy_from(
     start: i64,
     drains: bool,
 ) -> Result<(), RepairError> {
-    let (name, sources) = (partition.topic_partition(), [source]);
+    let name = partition.topic_partition();
+    let sources = [source];
     info!(
         "{name}: copying the offsets {start} to {} from {source}",
         log.local_log_start_offset() - 1
@@ -225,7 +225,8 @@ fn peer_with_oldest_records(
     peers: Vec<Peer<'_>>,
     own_start: i64,
 ) -> Result<Option<(Peer<'_>, i64)>, RepairError> {
-    let (mut best, mut best_start) = (None, own_start);
+    let mut best = None;
+    let mut best_start = own_start;
     for peer in peers {
         let advice = |problem| {
             repair_error(&format!(
@@ -234,7 +235,8 @@ fn peer_with_oldest_records(
         };
         let offsets = peer.offsets().map_err(advice)?;
         if offsets.local_log_start_offset < best_start && offsets.log_end_offset >= own_start {
-            (best, best_start) = (Some(peer), offsets.local_log_start_offset);
+            best = Some(peer);
+            best_start = offsets.local_log_start_offset;
         }
     }
     match best {

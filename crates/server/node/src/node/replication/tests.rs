@@ -42,7 +42,8 @@ impl Cluster {
         isr: &[i32],
         configs: &[(&str, &str)],
     ) -> Arc<Cluster> {
-        let (mut servers, mut dirs) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut dirs = Vec::new();
         for id in 1..=count {
             let dir = tempfile::tempdir().expect("a directory");
             let mut properties: BTreeMap<String, String> = [
@@ -101,8 +102,8 @@ impl Cluster {
         records.push(partition.into());
         cluster.publish(&records);
         for server in &cluster.servers {
-            let (replicas, controller) =
-                (Arc::clone(&server.broker().replicas), Arc::clone(&cluster));
+            let replicas = Arc::clone(&server.broker().replicas);
+            let controller = Arc::clone(&cluster);
             tokio::spawn(async move {
                 isr_changes::run(&replicas, |request| {
                     std::future::ready(controller.alter_partition(&request))
@@ -467,7 +468,9 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     cluster.elect(1);
     cluster.append(1, 5, 1).expect("appended");
     let committed = bytes(&cluster.log(1));
-    let (replicas, directories, isr) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]), Some(vec![2]));
+    let replicas = Some(vec![1, 2]);
+    let directories = Some(vec![Uuid::ZERO; 2]);
+    let isr = Some(vec![2]);
     cluster.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -618,8 +621,10 @@ async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
         let cluster = cluster_with_offsets(&[0, 1, 2]).await;
         // Simulate a follower whose retention ran before the leader's.
         let own = log_that_starts_at(&cluster, 3);
-        let (replicas, directories) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]));
-        let (isr, eligible_leader_replicas) = (Some(isr), Some(eligible));
+        let replicas = Some(vec![1, 2]);
+        let directories = Some(vec![Uuid::ZERO; 2]);
+        let isr = Some(isr);
+        let eligible_leader_replicas = Some(eligible);
         let change = PartitionChangeRecord {
             topic_id: TOPIC,
             replicas,

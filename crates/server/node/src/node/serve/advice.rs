@@ -68,7 +68,8 @@ pub(super) fn data_dir_hint(
         .zip(log_dirs);
     let (old, new) =
         moved.find(|(old, new)| old != *new && is_formatted(old) && !is_formatted(new))?;
-    let (old, new) = (old.to_string_lossy(), new.to_string_lossy());
+    let old = old.to_string_lossy();
+    let new = new.to_string_lossy();
     let command = format!("mv {} {}", shell_quoted(&old), shell_quoted(&new));
     Some(format!(
         "log.dirs now means {new}, and the data is still in {old}; rename the directory: {command}"

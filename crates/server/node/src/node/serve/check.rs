@@ -449,7 +449,8 @@ fn warn_of_lost_addresses(node_id: i32, image: &MetadataImage, advertised: &[ima
         .flat_map(|broker| &broker.listeners)
     {
         if !advertised.contains(known) {
-            let (name, address) = (&known.name, host_and_port(&known.host, known.port));
+            let name = &known.name;
+            let address = host_and_port(&known.host, known.port);
             warn!(
                 "clients know listener {name} at {address}, and it would have another address or \
                  protocol; check listeners and advertised.listeners, and give each --override that \

@@ -152,7 +152,8 @@ fn prepare_remote(
     data: &[PathBuf],
     is_new: bool,
 ) -> anyhow::Result<BTreeMap<String, String>> {
-    let (url, mut added) = (options.remote.as_deref(), BTreeMap::new());
+    let url = options.remote.as_deref();
+    let mut added = BTreeMap::new();
     if let Some(url) = url {
         remote::add_properties(url, &mut added);
     }
@@ -255,7 +256,8 @@ async fn start_services(
     let mut all = properties::read(&std::fs::read(node.properties_file())?)?.properties;
     all.extend(options.overridden());
 
-    let (addresses, config) = (BTreeMap::new(), super::parse_config(&all)?);
+    let addresses = BTreeMap::new();
+    let config = super::parse_config(&all)?;
     let host = Host {
         bootstrap_servers,
         addresses: &addresses,
@@ -350,7 +352,8 @@ fn start(
     if let Some(input) = child.stdin.take() {
         tokio::spawn(send_service_states(ChildStdin::from_std(input)?));
     }
-    let (id, events) = (node.id, events.clone());
+    let id = node.id;
+    let events = events.clone();
     thread::spawn(move || monitor_child(id, child, &events));
     Ok(pid)
 }
@@ -396,7 +399,8 @@ fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
     // A node with missing data would be formatted as a new cluster, and two of them could form a
     // quorum.
     if let Some(lost) = (1..count).map(data).find(|data| !data.exists()) {
-        let (lost, dir) = (lost.display(), dir.display());
+        let lost = lost.display();
+        let dir = dir.display();
         bail!(
             "{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a \
              new cluster"

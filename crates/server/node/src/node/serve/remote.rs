@@ -111,7 +111,8 @@ impl RemoteStartup<'_> {
             Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone()))
         });
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
-        let (bucket, url) = (storage.bucket(), self.url.unwrap_or_default());
+        let bucket = storage.bucket();
+        let url = self.url.unwrap_or_default();
         let is_directory = url.starts_with('/');
         if is_directory {
             if let Some(data) = log_dirs.iter().find(|dir| {

@@ -53,7 +53,8 @@ impl Disks {
 }
 
 fn replica(topic_id: Uuid, directory: Uuid, leader: i32) -> MetadataRecord {
-    let (replicas, directories) = (vec![BROKER, 2], vec![directory, Uuid::from_u128(888)]);
+    let replicas = vec![BROKER, 2];
+    let directories = vec![directory, Uuid::from_u128(888)];
     PartitionRecord {
         partition_id: 0,
         topic_id,
@@ -140,7 +141,8 @@ fn count_strays(dir: &Path) -> usize {
 
 #[test]
 fn a_disk_that_returns_does_not_displace_the_topic_that_was_made_again() {
-    let (disks, again) = (Disks::with_records(), Uuid::from_u128(2000));
+    let disks = Disks::with_records();
+    let again = Uuid::from_u128(2000);
     let mut without = open(&disks.first);
     without.publish(&[topic(again), replica(again, FIRST_DIR_ID, BROKER)]);
     without.append().expect("appended");

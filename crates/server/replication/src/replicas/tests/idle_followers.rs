@@ -16,10 +16,8 @@ struct IdleFollower {
 
 impl IdleFollower {
     fn new() -> IdleFollower {
-        let (dir, clock) = (
-            tempfile::tempdir().expect("a directory"),
-            Arc::new(ManualClock::new(0)),
-        );
+        let dir = tempfile::tempdir().expect("a directory");
+        let clock = Arc::new(ManualClock::new(0));
         let log_dirs = Arc::clone(open(dir.path()).replicas.log_dirs());
         let host = Arc::new(Host::new(BROKER, clock.clone(), MAX_LAG_MS));
         let mut it = Fixture {
@@ -27,10 +25,8 @@ impl IdleFollower {
             image: Arc::default(),
         };
         it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
-        let (held, dirty) = (
-            it.replicas.partition("t", 0).expect("the partition"),
-            Arc::new(DirtyPartitions::default()),
-        );
+        let held = it.replicas.partition("t", 0).expect("the partition");
+        let dirty = Arc::new(DirtyPartitions::default());
         let follower = FollowerFetch {
             replica_id: 2,
             broker_epoch: -1,

@@ -142,10 +142,8 @@ fn any_other_replica_is_deleted_as_in_kafka() {
 
 /// Returns a stopped broker's directory with a record of epoch 3, and the metadata until then.
 fn stopped_broker() -> (tempfile::TempDir, Vec<MetadataRecord>) {
-    let (dir, history) = (
-        tempfile::tempdir().expect("a directory"),
-        vec![topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])],
-    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let history = vec![topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])];
     let mut it = open(dir.path());
     it.publish(&history);
     it.append().expect("appended");
@@ -156,7 +154,8 @@ fn stopped_broker() -> (tempfile::TempDir, Vec<MetadataRecord>) {
 /// Starts a broker from a metadata snapshot and the log after it. Returns whether
 /// `balancer.delete.strays` applies to its stray.
 fn is_deletable(dir: &Path, snapshot: &[MetadataRecord], log: &[MetadataRecord]) -> bool {
-    let (it, mut state) = (open(dir), MetadataDelta::new(Arc::default()));
+    let it = open(dir);
+    let mut state = MetadataDelta::new(Arc::default());
     snapshot
         .iter()
         .for_each(|record| state.replay(record).expect("a valid record"));
@@ -208,10 +207,8 @@ fn a_stray_is_deletable_only_if_all_later_elections_are_known_to_be_clean() {
 fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name() {
     for (id, remaining) in [(TOPIC, 0), (Uuid::from_u128(1001), 1)] {
         let ((dir, _), clock) = (stopped_broker(), Arc::new(ManualClock::new(0)));
-        let (mut it, retention_ms) = (
-            open_with_clock(&[dir.path()], clock.clone()),
-            LogConfig::default().retention_ms,
-        );
+        let mut it = open_with_clock(&[dir.path()], clock.clone());
+        let retention_ms = LogConfig::default().retention_ms;
         let removal = PartitionChangeRecord {
             topic_id: id,
             replicas: Some(vec![2]),

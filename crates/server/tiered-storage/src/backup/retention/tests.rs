@@ -42,7 +42,8 @@ impl OldCluster {
                     .expect("valid")
             });
         }
-        let (mut image, mut configs) = (delta.next().clone(), BTreeMap::new());
+        let mut image = delta.next().clone();
+        let mut configs = BTreeMap::new();
         for (id, own) in (1..).zip(brokers) {
             image.cluster.brokers.insert(
                 id,
@@ -165,7 +166,8 @@ fn a_longer_retention_is_restored_or_required() {
         ),
     ] {
         let old = OldCluster::new(&[Some(own)], &[]);
-        let (alone, configured) = (old.restore(&[1], false), old.restore(&[1], true));
+        let alone = old.restore(&[1], false);
+        let configured = old.restore(&[1], true);
         assert_eq!(
             (
                 added_configs(&alone),
@@ -294,10 +296,8 @@ fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
 
 #[test]
 fn unknown_retention_is_overridden_only_if_records_depend_on_it() {
-    let (unlimited, lag) = (
-        "/log.retention.ms=-1 /log.retention.bytes=-1",
-        "/log.cleaner.min.compaction.lag.ms=9223372036854775807",
-    );
+    let unlimited = "/log.retention.ms=-1 /log.retention.bytes=-1";
+    let lag = "/log.cleaner.min.compaction.lag.ms=9223372036854775807";
     for (dynamic, is_compacted, expected) in [
         (("t", ""), false, unlimited.to_owned()),
         (

@@ -230,7 +230,8 @@ impl Generator {
     }
 
     fn scalar(&mut self) -> Type {
-        let (is_avro, is_protobuf) = (self.dialect == Dialect::Avro, self.dialect.is_protobuf());
+        let is_avro = self.dialect == Dialect::Avro;
+        let is_protobuf = self.dialect.is_protobuf();
         let (units, integers): (&[u32], _) = match self.dialect {
             Dialect::Avro => (&[3, 6, 9], &INTEGERS[..2]),
             Dialect::Json => (&[3], &INTEGERS[..3]),

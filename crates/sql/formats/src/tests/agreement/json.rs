@@ -103,7 +103,8 @@ fn parse_items<T>(
 }
 
 fn parse_string(rest: &mut &str) -> Option<String> {
-    let (mut letters, mut units) = (rest.strip_prefix('"')?.chars(), Vec::new());
+    let mut letters = rest.strip_prefix('"')?.chars();
+    let mut units = Vec::new();
     loop {
         match letters.next().filter(|letter| *letter >= ' ')? {
             '"' => break,

@@ -100,7 +100,8 @@ impl Results {
 }
 
 fn assert_serdes_agree(dialect: Dialect) {
-    let (mut generator, mut results) = (Generator::new(dialect), Results::default());
+    let mut generator = Generator::new(dialect);
+    let mut results = Results::default();
     for _ in 0..generator.cases() {
         let case = Case::new(dialect, generator.root());
         let parts = SerdesUnderTest::new(&case)

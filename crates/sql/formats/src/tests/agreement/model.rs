@@ -183,10 +183,8 @@ pub(super) fn decimal_bytes(unscaled: i128, is_fixed: bool) -> Vec<u8> {
 /// Returns the year, the month and the day for days since 1970.
 pub(super) fn calendar_day(days: i128) -> [i128; 3] {
     // Split into 400-year eras, counted from 1 March 0000.
-    let (era, day_of_era) = (
-        (days + 719_468).div_euclid(146_097),
-        (days + 719_468).rem_euclid(146_097),
-    );
+    let era = (days + 719_468).div_euclid(146_097);
+    let day_of_era = (days + 719_468).rem_euclid(146_097);
     let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * day_of_year + 2) / 153;

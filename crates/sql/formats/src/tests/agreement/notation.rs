@@ -82,7 +82,8 @@ impl Notation {
     }
 
     fn branch(self, ty: &Type, datum: &Datum) -> Json {
-        let (name, value) = (ty.avro_name().to_owned(), self.json(ty, datum));
+        let name = ty.avro_name().to_owned();
+        let value = self.json(ty, datum);
         if self.is_plain {
             Json::Branch(name, value.into())
         } else {
@@ -190,11 +191,9 @@ fn zero(ty: &Type) -> Datum {
 }
 
 fn format_decimal(unscaled: i128, scale: u32) -> String {
-    let (sign, unit, width) = (
-        if unscaled < 0 { "-" } else { "" },
-        10_i128.pow(scale),
-        scale as usize,
-    );
+    let sign = if unscaled < 0 { "-" } else { "" };
+    let unit = 10_i128.pow(scale);
+    let width = scale as usize;
     if scale == 0 {
         unscaled.to_string()
     } else {
@@ -215,7 +214,8 @@ fn date_text(days: i128) -> Option<String> {
 }
 
 fn time_text(count: i128, digits: u32) -> String {
-    let ([hour, minute, second, fraction], width) = (clock_time(count, digits), digits as usize);
+    let [hour, minute, second, fraction] = clock_time(count, digits);
+    let width = digits as usize;
     format!("{hour:02}:{minute:02}:{second:02}.{fraction:0width$}")
 }
 

@@ -152,7 +152,8 @@ impl Writer for CliCodec {
 
 impl Reader for CliCodec {
     fn read(&self, case: &Case, bytes: &[u8], expected: &Datum) -> Result<(), Discrepancy> {
-        let (text, expected) = (self.decode(case, bytes)?, self.json(case, expected, false));
+        let text = self.decode(case, bytes)?;
+        let expected = self.json(case, expected, false);
         let mut rest = text.as_str();
         let is_same =
             Json::parse(&mut rest).is_some_and(|found| expected.matches(&found)) && rest.is_empty();

@@ -52,14 +52,12 @@ impl Reader for AvroResolution {
 }
 
 fn encode_long(number: i128) -> Vec<u8> {
-    let (mut rest, mut bytes) = (
-        if number < 0 {
-            -2 * number - 1
-        } else {
-            2 * number
-        },
-        Vec::new(),
-    );
+    let mut rest = if number < 0 {
+        -2 * number - 1
+    } else {
+        2 * number
+    };
+    let mut bytes = Vec::new();
     while rest >= 0x80 {
         bytes.push(rest as u8 | 0x80);
         rest >>= 7;

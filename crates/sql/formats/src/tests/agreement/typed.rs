@@ -92,10 +92,8 @@ pub(super) struct Sql {
 
 impl Sql {
     pub(super) fn new(case: &Case, has_schema_id: bool) -> Result<Sql, Box<dyn Error>> {
-        let (registry, schema_type) = (
-            Arc::new(MemoryRegistry::default()),
-            case.dialect.schema_type(),
-        );
+        let registry = Arc::new(MemoryRegistry::default());
+        let schema_type = case.dialect.schema_type();
         registry.import("t-value", &text(schema_type, &case.text), SCHEMA_ID.into())?;
         let format = Format::ALL
             .into_iter()

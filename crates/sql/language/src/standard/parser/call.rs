@@ -96,7 +96,8 @@ fn parse_substring(parser: &mut Parser<'_>) -> DesugaredCall {
             .transpose()
     };
     let place = parser.peek().place;
-    let (mut first, length) = (after(parser, "FROM")?, after(parser, "FOR")?);
+    let mut first = after(parser, "FROM")?;
+    let length = after(parser, "FOR")?;
     if first.is_none() {
         first = after(parser, "FROM")?;
     }
@@ -169,7 +170,8 @@ fn parse_argument(parser: &mut Parser<'_>) -> SqlResult<Expr> {
 }
 
 fn parse_lambda(parser: &mut Parser<'_>) -> ExprResult {
-    let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
+    let siblings = parser.begin_subtree();
+    let start = parser.peek().place;
     let parameters = lambda_parameters(parser)?;
     parser.descend()?;
     let body = boxed_expression(parser)?;

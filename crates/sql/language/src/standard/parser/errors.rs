@@ -342,7 +342,8 @@ fn unpaired_bracket(parser: &Parser<'_>) -> Option<String> {
 }
 
 fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
-    let (token, previous) = (parser.peek(), parser.tokens[..parser.position].last()?);
+    let token = parser.peek();
+    let previous = parser.tokens[..parser.position].last()?;
     let follows = |texts: &[&str]| texts.iter().any(|text| previous.is(text));
     let is_clause = parser.is_clause(0)
         || parser.is_any(

@@ -52,7 +52,8 @@ pub(super) fn boxed_expression(parser: &mut Parser<'_>) -> ExprResult {
 /// Parses an expression up to the first operator that binds more loosely than `lowest`.
 pub(super) fn operand(parser: &mut Parser<'_>, lowest: Precedence) -> ExprResult {
     parser.descend()?;
-    let (siblings, start) = (parser.begin_subtree(), parser.peek().place);
+    let siblings = parser.begin_subtree();
+    let start = parser.peek().place;
     let has_prefix = parser.is_any(0, &["NOT", "+", "-"]) && !is_at_number(parser);
     let mut left = if has_prefix {
         parse_prefix_expr(parser, start)

@@ -17,7 +17,9 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
         return Ok(GroupBy::None);
     }
     parser.expect("BY")?;
-    let (starts_with_all, first, mut keys) = (parser.peek().is("ALL"), parser.position, Vec::new());
+    let starts_with_all = parser.peek().is("ALL");
+    let first = parser.position;
+    let mut keys = Vec::new();
     let elements = parser.list(|parser| element(parser, &mut keys))?;
     if starts_with_all && parser.position == first + 1 {
         return Ok(GroupBy::All);

@@ -92,7 +92,8 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
             "Write its definition in parentheses, or name it with WINDOW name AS (...).",
         ));
     };
-    let (place, next) = (parser.advance().place, parser.position);
+    let place = parser.advance().place;
+    let next = parser.position;
     if parser.standard.partners[opening].is_some_and(|closing| (opening..=closing).contains(&next))
     {
         return Err(invalid(

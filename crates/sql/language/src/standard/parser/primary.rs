@@ -104,7 +104,8 @@ fn parse_typed_literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 
 /// Parses `X'CAFE'`, and rejects `E'\n'`.
 fn parse_prefixed_string(parser: &mut Parser<'_>, start: Span) -> ExprResult {
-    let (prefix, text) = (parser.advance(), parser.advance().unquoted());
+    let prefix = parser.advance();
+    let text = parser.advance().unquoted();
     if prefix.is("E") {
         return Err(unsupported(
             parser.since(start),
@@ -129,9 +130,8 @@ fn is_at_interval(parser: &Parser<'_>) -> bool {
     if !parser.peek().is("INTERVAL") {
         return false;
     }
-    let (amount, has_unit) = (parser.ahead(1), |distance| {
-        unit(parser.ahead(distance)).is_some()
-    });
+    let amount = parser.ahead(1);
+    let has_unit = |distance| unit(parser.ahead(distance)).is_some();
     match amount.kind {
         TokenKind::String | TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
         // Distinguish `INTERVAL -1 DAY` from `interval - 1 day`, a subtraction with an alias.

@@ -95,7 +95,8 @@ fn is_at_join(parser: &Parser<'_>) -> bool {
 
 fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlResult<Relation> {
     let start = parser.peek().place;
-    let (is_natural, is_cross) = (parser.peek().is("NATURAL"), parser.peek().is("CROSS"));
+    let is_natural = parser.peek().is("NATURAL");
+    let is_cross = parser.peek().is("CROSS");
     let kind = join_kind(parser)?;
     // Joins nest until their ON clause: `a JOIN b JOIN c ON x ON y` joins b and c first.
     let right = if is_natural || is_cross {

@@ -113,7 +113,8 @@ impl<'a> Parser<'a> {
 }
 
 fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
-    let (mut joined, mut index) = (Vec::with_capacity(tokens.len()), 0);
+    let mut joined = Vec::with_capacity(tokens.len());
+    let mut index = 0;
     while let Some(first) = tokens.get(index) {
         let start = first.place.start as usize;
         let operator = OPERATORS
@@ -142,7 +143,8 @@ fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'
 }
 
 fn match_brackets(tokens: &[Token<'_>]) -> Vec<Option<usize>> {
-    let (mut partners, mut open) = (vec![None; tokens.len()], Vec::new());
+    let mut partners = vec![None; tokens.len()];
+    let mut open = Vec::new();
     for (position, token) in tokens.iter().enumerate() {
         match token.text {
             "(" => open.push((position, ")")),

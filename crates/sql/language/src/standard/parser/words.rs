@@ -76,7 +76,8 @@ impl Parser<'_> {
 
     /// Returns whether a set operation, `ORDER BY` or limit starts at `distance`.
     fn continues_query(&self, distance: usize) -> bool {
-        let (word, next) = (self.ahead(distance), distance + 1);
+        let word = self.ahead(distance);
+        let next = distance + 1;
         let is_set_operator = self.is_any(distance, &["UNION", "INTERSECT", "EXCEPT"]);
         self.is_clause(distance)
             || word.is("LIMIT")

@@ -211,7 +211,8 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
 
     /// Returns admin's salted password. The salt is the same in each run, so the file is too.
     fn admin_credentials(&self) -> anyhow::Result<String> {
-        let (password, salt) = (self.password(ADMIN)?, self.plan.directory_ids[0].as_bytes());
+        let password = self.password(ADMIN)?;
+        let salt = self.plan.directory_ids[0].as_bytes();
         let credentials = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
             let iterations = mechanism.min_iterations();
             format!(

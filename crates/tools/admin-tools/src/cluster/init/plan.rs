@@ -135,7 +135,8 @@ impl Plan {
     }
 
     fn add_hosts(&mut self, hosts: &[String]) -> anyhow::Result<()> {
-        let (mut named, known) = (BTreeSet::new(), self.hosts.len());
+        let mut named = BTreeSet::new();
+        let known = self.hosts.len();
         for text in hosts {
             let host = validate_host_name(text)?;
             if host.starts_with('*') || !named.insert(host.clone()) {

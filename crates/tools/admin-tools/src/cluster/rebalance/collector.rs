@@ -72,7 +72,8 @@ pub(super) fn topic_partition(name: &PartitionName) -> TopicPartition {
 
 impl StateCollector {
     pub(super) fn new(request: &Request, broker_timeout: Option<Duration>) -> StateCollector {
-        let (began, broker_timeout) = (Instant::now(), broker_timeout.unwrap_or(BROKER_TIMEOUT));
+        let began = Instant::now();
+        let broker_timeout = broker_timeout.unwrap_or(BROKER_TIMEOUT);
         StateCollector {
             began,
             ignores_racks: request.ignores_racks,
@@ -161,15 +162,14 @@ impl StateCollector {
                 .filter(|(_, it)| it.is_future)
                 .for_each(|(partition, _)| shifts.entry(partition).or_default().push(id));
         }
-        let (mut partitions, mut topic, mut is_excluded) = (
-            Vec::with_capacity(placements.len()),
-            Arc::<str>::from(""),
-            false,
-        );
+        let mut partitions = Vec::with_capacity(placements.len());
+        let mut topic = Arc::<str>::from("");
+        let mut is_excluded = false;
         for placement in placements {
             let key = &placement.partition;
             if *topic != *key.topic {
-                (topic, is_excluded) = (key.topic.as_str().into(), self.excludes(&key.topic));
+                topic = key.topic.as_str().into();
+                is_excluded = self.excludes(&key.topic);
             }
             let TopicRules {
                 min_isr,
@@ -210,10 +210,8 @@ impl StateCollector {
                         .filter(|id| !left_out.contains(id))
                         .collect::<Vec<_>>()
                 };
-                (partition.replicas, partition.target) = (
-                    without(&it.adding_replicas),
-                    Some(without(&it.removing_replicas)),
-                );
+                partition.replicas = without(&it.adding_replicas);
+                partition.target = Some(without(&it.removing_replicas));
                 partition.is_marked = !it.adding_replicas.is_empty()
                     && it
                         .adding_replicas
@@ -252,7 +250,8 @@ impl StateCollector {
     async fn directories(&self, admin: &Admin) -> BTreeMap<i32, Directories> {
         let mut tasks = JoinSet::new();
         for &id in &self.running {
-            let (admin, limit) = (admin.clone(), self.broker_timeout);
+            let admin = admin.clone();
+            let limit = self.broker_timeout;
             tasks.spawn(async move {
                 Some((
                     id,

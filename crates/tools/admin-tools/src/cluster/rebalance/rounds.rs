@@ -78,7 +78,8 @@ impl BalancerLoop {
         throttles: Throttles,
         moves: usize,
     ) -> BalancerLoop {
-        let (progress, given_up) = (Progress::new(moves), Vec::new());
+        let progress = Progress::new(moves);
+        let given_up = Vec::new();
         BalancerLoop {
             survey,
             balancer,
@@ -100,7 +101,8 @@ impl BalancerLoop {
         session: &mut Session,
         admin: &Admin,
     ) -> anyhow::Result<()> {
-        let (mut failures, mut has_told) = (0, session.quiet());
+        let mut failures = 0;
+        let mut has_told = session.quiet();
         loop {
             let pause = match self
                 .round(session, admin)
@@ -153,7 +155,8 @@ impl BalancerLoop {
         timers: ActionDelays,
     ) -> anyhow::Error {
         self.is_logging = true;
-        let (idle_interval, mut told) = (timers.idle_interval(), None);
+        let idle_interval = timers.idle_interval();
+        let mut told = None;
         loop {
             match self.round(session, admin).await {
                 Ok(pause) => {
@@ -297,7 +300,8 @@ impl BalancerLoop {
                 )
             })
             .collect();
-        let (mut directories, mut shifts) = (BTreeMap::new(), Vec::new());
+        let mut directories = BTreeMap::new();
+        let mut shifts = Vec::new();
         for (one, copy) in moves
             .iter()
             .flat_map(|one| one.copies.iter().map(move |copy| (one, copy)))
@@ -523,8 +527,9 @@ impl BalancerLoop {
         self.progress.hide();
         let now_ms = SystemClock::new().now_ms();
         if session.format() == Format::Json {
-            (fields["event"], fields["timestamp"], fields["message"]) =
-                (event.into(), now_ms.into(), text.into());
+            fields["event"] = event.into();
+            fields["timestamp"] = now_ms.into();
+            fields["message"] = text.into();
             writeln!(session.out, "{fields}")?;
         } else {
             writeln!(session.out, "{} {}", utc_text(now_ms), printable(text))?;
@@ -534,7 +539,8 @@ impl BalancerLoop {
 
     fn show_progress(&mut self, session: &mut Session) {
         let waiting = self.balancer.waiting().iter().map(|one| (one, &[][..]));
-        let (mut moving, mut copies) = (0, BTreeMap::new());
+        let mut moving = 0;
+        let mut copies = BTreeMap::new();
         for (one, copied) in self.balancer.running().chain(waiting) {
             moving += 1;
             for (at, copy) in one.copies.iter().enumerate() {

@@ -33,10 +33,8 @@ pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Co
                 .for_each(|side| *sums.entry(side).or_default() += one.size);
         }
     }
-    let (bytes, busiest) = (
-        plan.moves.iter().map(Move::bytes).sum(),
-        sums.into_values().max().unwrap_or(0),
-    );
+    let bytes = plan.moves.iter().map(Move::bytes).sum();
+    let busiest = sums.into_values().max().unwrap_or(0);
     Cost {
         partitions: plan.moves.len(),
         bytes,
@@ -72,7 +70,8 @@ fn moves_table(moves: &[Move]) -> Table {
         text("REASON"),
     ]);
     for it in moves {
-        let (topic, bytes) = (TableCell::from(&it.name.topic), HumanBytes(it.bytes()));
+        let topic = TableCell::from(&it.name.topic);
+        let bytes = HumanBytes(it.bytes());
         table.row([
             topic,
             it.name.partition.into(),

@@ -129,7 +129,8 @@ async fn write(
         total: left(&unread),
         ..Tally::default()
     };
-    let (mut lines, mut first_id) = (Vec::new(), None);
+    let mut lines = Vec::new();
+    let mut first_id = None;
     loop {
         unread.retain(|_, range| !range.is_empty());
         tally.read = tally.total - left(&unread);

@@ -20,8 +20,10 @@ pub(in crate::browse) async fn watch(
     mut wanted: watch::Receiver<NeededNames>,
     reporter: Reporter<Report>,
 ) {
-    let (mut list_at, mut pause) = (Instant::now(), Duration::ZERO);
-    let (mut unlisted, mut tracker) = (None, GroupSampler::new(DetailLevel::Status));
+    let mut list_at = Instant::now();
+    let mut pause = Duration::ZERO;
+    let mut unlisted = None;
+    let mut tracker = GroupSampler::new(DetailLevel::Status);
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();
@@ -76,7 +78,8 @@ async fn describe(
     names: &[String],
     reporter: &Reporter<Report>,
 ) -> Option<String> {
-    let (mut groups, mut problem) = (Vec::new(), None);
+    let mut groups = Vec::new();
+    let mut problem = None;
     for (name, described) in admin.describe_consumer_groups(names).await {
         match described {
             Ok(group) => groups.push(GroupStatus::from(group)),

@@ -80,15 +80,15 @@ pub(in crate::browse) async fn page(
             Err(problem) => reporter.report_and_wait(problem).await,
         }
     };
-    let (mut rows, mut taken, mut reported) = (Vec::new(), 0, None::<Instant>);
+    let mut rows = Vec::new();
+    let mut taken = 0;
+    let mut reported = None::<Instant>;
     loop {
         let is_last = is_full(&scan, &source, taken);
         if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
-            let (rows, incomplete_reason, remarks) = (
-                std::mem::take(&mut rows),
-                source.incomplete_reason(),
-                source.lens.remarks(),
-            );
+            let rows = std::mem::take(&mut rows);
+            let incomplete_reason = source.incomplete_reason();
+            let remarks = source.lens.remarks();
             reporter.report(Progress {
                 rows,
                 boundary_offsets: scan.boundary_offsets(),
@@ -195,8 +195,10 @@ pub(in crate::browse) async fn follow(
     reporter: Reporter<NewRows>,
 ) {
     let mut source = Source::new(context, scope);
-    let (mut meter, began) = (Meter::default(), Instant::now());
-    let (mut meter_at, mut partitions_at) = (began, began + PARTITIONS_TTL);
+    let mut meter = Meter::default();
+    let began = Instant::now();
+    let mut meter_at = began;
+    let mut partitions_at = began + PARTITIONS_TTL;
     loop {
         let now = Instant::now();
         if now >= partitions_at {

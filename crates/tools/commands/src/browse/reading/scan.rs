@@ -162,7 +162,8 @@ impl Scan {
             .filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty())
             .collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
-        let (mut wanted, mut asked) = (Vec::new(), 0);
+        let mut wanted = Vec::new();
+        let mut asked = 0;
         for lane in &hungry {
             let offset = match (self.direction, &lane.chunk) {
                 (Direction::Newer, _) => lane.unread.start,
@@ -232,8 +233,8 @@ impl PartitionScan {
             if record.offset < self.unread.start {
                 continue;
             }
-            (self.unread.start, self.frontier) =
-                (record.offset + 1, Direction::Newer.rank(record.timestamp));
+            self.unread.start = record.offset + 1;
+            self.frontier = Direction::Newer.rank(record.timestamp);
             if source.matches_search(&record).await {
                 self.rows
                     .push_back(Row::new_truncated(&record, &source.lens));
@@ -251,7 +252,8 @@ impl PartitionScan {
         source: &mut Source,
         peeked: &mut PeekedBatches,
     ) -> Result<(), String> {
-        let (from, end) = (self.chunk_start(), self.unread.end);
+        let from = self.chunk_start();
+        let end = self.unread.end;
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
         let floor = self
             .chunk
@@ -282,7 +284,8 @@ impl PartitionScan {
                     .push_front(Row::new_truncated(&record, &source.lens));
             }
         }
-        let (advanced, remaining) = (peeked.position() - chunk.at, end - peeked.position());
+        let advanced = peeked.position() - chunk.at;
+        let remaining = end - peeked.position();
         (chunk.at, chunk.bytes) = (peeked.position(), chunk.bytes + peeked.bytes_read());
         if remaining <= 0 {
             self.finish(chunk);

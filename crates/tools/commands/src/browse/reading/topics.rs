@@ -57,9 +57,11 @@ pub(in crate::browse) async fn watch(
     mut wanted: watch::Receiver<NeededNames>,
     reporter: Reporter<Report>,
 ) {
-    let (mut listing, mut measured) = (HashMap::new(), HashMap::new());
+    let mut listing = HashMap::new();
+    let mut measured = HashMap::new();
     let began = Instant::now();
-    let (mut list_at, mut pause) = (began, Duration::ZERO);
+    let mut list_at = began;
+    let mut pause = Duration::ZERO;
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();

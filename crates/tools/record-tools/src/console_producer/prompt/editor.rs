@@ -405,7 +405,8 @@ mod tests {
     /// Returns the lines submitted by `keys`, asserting that input chunking does not matter.
     fn lines(keys: &str) -> Vec<String> {
         let in_chunks_of = |size: usize| {
-            let (mut editor, mut lines) = (Editor::new(20), Vec::new());
+            let mut editor = Editor::new(20);
+            let mut lines = Vec::new();
             for chunk in keys.as_bytes().chunks(size) {
                 editor.feed(chunk);
                 while let Some(event) = editor.next() {

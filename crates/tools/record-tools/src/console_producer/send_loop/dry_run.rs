@@ -85,7 +85,8 @@ fn write_plain(
         write!(out, "Partition:{partition}\t")?;
     }
     for header in record.headers {
-        let (name, value) = (text(Some(&header.key)), text(header.value.as_deref()));
+        let name = text(Some(&header.key));
+        let value = text(header.value.as_deref());
         write!(out, "{name}:{value}\t")?;
     }
     if record.key.is_some() {

@@ -107,7 +107,8 @@ impl Header {
         used_columns: &mut HashSet<usize>,
     ) -> anyhow::Result<()> {
         let origin = &self.origin;
-        let (width, expected) = (cells.len(), self.columns.len());
+        let width = cells.len();
+        let expected = self.columns.len();
         if width > expected {
             bail!(
                 "line {line} has {width} columns, but {origin} has {expected}; quote cells that \

@@ -86,7 +86,8 @@ pub(super) fn split(
 
     // Only the last row can be a row of totals, so each row overwrites this.
     let mut totals_line = None;
-    let (header_line, mut index) = (line, 0);
+    let header_line = line;
+    let mut index = 0;
     while let Some(line) = rows.next(&mut cells)? {
         if has_header && layout.likely_header == Some(index) {
             rows.push(Item::Warning(format!(

@@ -14,7 +14,8 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     reader.descend()?;
     let is_negated = reader.peek_raw(0) == Some('^') && reader.eat("^");
     let mut translation = String::from(if is_negated { "[^" } else { "[" });
-    let (mut is_empty, mut is_intersection) = (true, false);
+    let mut is_empty = true;
+    let mut is_intersection = false;
     // After `&&` and only nested classes, Java treats a single `&` as the end of the operand.
     let mut has_plain_member = false;
     loop {
@@ -30,7 +31,9 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
         }
         if is_operator {
             translation.push_str("&&");
-            (is_empty, is_intersection, has_plain_member) = (true, true, false);
+            is_empty = true;
+            is_intersection = true;
+            has_plain_member = false;
             continue;
         }
         // At the start of a class, `]` is a literal.

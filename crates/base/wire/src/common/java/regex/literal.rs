@@ -25,10 +25,8 @@ pub(super) fn literal(code_point: u32, flags: Flags) -> String {
 
 /// Translates a code point range, excluding surrogates, which the engine cannot represent.
 pub(super) fn translate_range(first: u32, last: u32, flags: Flags) -> String {
-    let (low, high) = (
-        char::from_u32(first).unwrap_or('\u{e000}'),
-        char::from_u32(last).unwrap_or('\u{d7ff}'),
-    );
+    let low = char::from_u32(first).unwrap_or('\u{e000}');
+    let high = char::from_u32(last).unwrap_or('\u{d7ff}');
     if low > high {
         return EMPTY_CLASS.to_owned();
     }

@@ -168,7 +168,8 @@ fn block(name: &str) -> Option<String> {
     BLOCKS.lines().find_map(|line| {
         let mut words = line.split(' ');
         let mut bound = || u32::from_str_radix(words.next()?, 16).ok();
-        let (first, last) = (bound()?, bound()?);
+        let first = bound()?;
+        let last = bound()?;
         words
             .any(|known| known.eq_ignore_ascii_case(&name))
             .then(|| translate_range(first, last, Flags::default()))

@@ -154,7 +154,8 @@ pub(super) fn append(translation: &mut String, more: &str) -> Result<(), Invalid
 
 /// Replaces `\Q…\E` by escapes. Without `\E` the whole rest is quoted.
 fn expand_quoted_literals(expression: &str) -> Vec<char> {
-    let (mut plain, mut characters) = (Vec::new(), expression.chars());
+    let mut plain = Vec::new();
+    let mut characters = expression.chars();
     while let Some(character) = characters.next() {
         match (character, characters.as_str().strip_prefix('Q')) {
             ('\\', Some(rest)) => {

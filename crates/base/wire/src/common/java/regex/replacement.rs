@@ -26,7 +26,8 @@ impl Regex {
         text: &str,
         missing: MissingGroup,
     ) -> Result<Replacement, &'static str> {
-        let (mut characters, mut pieces) = (text.chars(), Vec::new());
+        let mut characters = text.chars();
+        let mut pieces = Vec::new();
         while let Some(character) = characters.next() {
             pieces.push(match character {
                 '\\' => Piece::Literal(
@@ -55,7 +56,8 @@ impl Regex {
         replacement: &Replacement,
         all: bool,
     ) -> Result<String, TooSlow> {
-        let (mut replaced, mut copied) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut copied = 0;
         for found in self.find_all(text).take(if all { usize::MAX } else { 1 }) {
             let found = found?;
             replaced.push_str(text.get(copied..found.place.start).unwrap_or_default());

@@ -170,11 +170,9 @@ impl Translator {
         {
             return Ok(Some(Fragment::maybe_empty(assertion)));
         }
-        let (flags, precision, anchors) = (
-            self.reader.flags,
-            self.precision,
-            &mut self.facts.blind_spots,
-        );
+        let flags = self.reader.flags;
+        let precision = self.precision;
+        let anchors = &mut self.facts.blind_spots;
         Ok(Some(match self.reader.next().unwrap_or_default() {
             '(' => return self.group(),
             '[' => Fragment::consuming(parse_class(&mut self.reader)?),
@@ -348,7 +346,8 @@ impl Translator {
 
     /// Parses an escape sequence outside a character class.
     fn escape(&mut self) -> Result<Fragment, InvalidRegex> {
-        let (flags, precision) = (self.reader.flags, self.precision);
+        let flags = self.reader.flags;
+        let precision = self.precision;
         let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) =
             self.reader.peek_raw(0)
         else {

@@ -502,10 +502,8 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.heartbeat_ok(member_heartbeat("a", 2, &all));
     let members = h.settle(&["a", "b"]);
-    let (of_a, of_b) = (
-        *members["a"].1[&FOO].first().expect("some"),
-        *members["b"].1[&FOO].first().expect("some"),
-    );
+    let of_a = *members["a"].1[&FOO].first().expect("some");
+    let of_b = *members["b"].1[&FOO].first().expect("some");
     assert_eq!(members["a"].0, 3);
     assert_eq!(
         commit(&mut h, "a", 2, of_a),

@@ -442,11 +442,9 @@ impl Sim {
     /// stale heartbeat may arrive before or after the rejoin and must have no effect.
     fn join_again(&mut self, at: usize, left: &Client) {
         let again = &mut self.clients[at];
-        (again.protocol, again.member_id, again.instance) = (
-            Protocol::Consumer,
-            left.member_id.clone(),
-            left.instance.clone(),
-        );
+        again.protocol = Protocol::Consumer;
+        again.member_id = left.member_id.clone();
+        again.instance = left.instance.clone();
         if self.random.one_in(2) {
             self.heartbeat(at, true);
         }
@@ -1026,7 +1024,8 @@ impl Sim {
         );
         match (self.h.shard.group("g"), restarted.shard.group("g")) {
             (Some(Group::Consumer(live)), Some(Group::Consumer(loaded))) => {
-                let (mut live, mut loaded) = (live.clone(), loaded.clone());
+                let mut live = live.clone();
+                let mut loaded = loaded.clone();
                 // The refresh deadline is not persisted, so reset it to match the reloaded group.
                 live.common.request_metadata_refresh();
                 loaded.common.request_metadata_refresh();

@@ -272,10 +272,8 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
             if !case.members.is_empty() {
                 let loads = assignment_sizes(&case.assign(assignor));
                 if same && assignor.name() == "uniform" {
-                    let (most, least) = (
-                        loads.iter().max().copied().unwrap_or(0),
-                        loads.iter().min().copied().unwrap_or(0),
-                    );
+                    let most = loads.iter().max().copied().unwrap_or(0);
+                    let least = loads.iter().min().copied().unwrap_or(0);
                     assert!(most - least <= 1, "seed {seed}: {loads:?}");
                 }
             }

@@ -80,10 +80,8 @@ pub(super) fn assign(
 
 /// Sorts topics with more partitions per subscriber first, then those with fewer subscribers.
 fn assignment_order(a: &Topic, b: &Topic) -> Ordering {
-    let (a_share, b_share) = (
-        a.owners.len() * b.subscribers.len(),
-        b.owners.len() * a.subscribers.len(),
-    );
+    let a_share = a.owners.len() * b.subscribers.len();
+    let b_share = b.owners.len() * a.subscribers.len();
     b_share
         .cmp(&a_share)
         .then(a.subscribers.len().cmp(&b.subscribers.len()))

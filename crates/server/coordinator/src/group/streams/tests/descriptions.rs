@@ -35,13 +35,15 @@ fn status(h: &Harness) -> i8 {
 
 #[test]
 fn each_coordinator_requests_the_description_with_backoff() {
-    let (mut h, mut a) = (harness(0), Client::new("a", "p"));
+    let mut h = harness(0);
+    let mut a = Client::new("a", "p");
     let mut asks = |h: &mut Harness| {
         h.advance(30_000);
         heartbeat_once(h, &mut a).topology_description_required
     };
     assert!(!asks(&mut h), "no plug-in");
-    (h.shard.streams_settings.keeps_descriptions, h.api_version) = (true, 0);
+    h.shard.streams_settings.keeps_descriptions = true;
+    h.api_version = 0;
     assert!(!asks(&mut h), "version 0");
     h.api_version = 1;
     assert_eq!([(); 4].map(|()| asks(&mut h)), [true, true, false, true]);
@@ -98,12 +100,11 @@ fn invalid_description_is_not_stored() {
 
 #[test]
 fn description_epochs_written_by_kafka_are_preserved() {
-    let (mut h, mut a) = (harness(0), Client::new("a", "p"));
+    let mut h = harness(0);
+    let mut a = Client::new("a", "p");
     let mut apache = StreamsGroup::new("g");
-    (
-        apache.stored_description_epoch,
-        apache.failed_description_epoch,
-    ) = (-2, 1);
+    apache.stored_description_epoch = -2;
+    apache.failed_description_epoch = 1;
     h.shard.replay_record(
         0,
         None,

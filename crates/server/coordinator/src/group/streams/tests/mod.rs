@@ -116,7 +116,8 @@ impl Client {
     pub(super) fn follow(&mut self, response: &StreamsGroupHeartbeatResponse) {
         if response.error_code != 0 {
             // The member was fenced or is unknown. It releases everything and joins again.
-            (self.epoch, self.owned) = (0, Tasks::default());
+            self.epoch = 0;
+            self.owned = Tasks::default();
             return;
         }
         self.epoch = response.member_epoch;
@@ -238,7 +239,8 @@ fn error(response: &StreamsGroupHeartbeatResponse) -> (ErrorCode, &str) {
 fn a_new_group_waits_for_its_topics_and_for_its_members() {
     let mut h = harness(3_000);
     set_topics(&mut h, &[]);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     let first = send(&mut h, a.request());
     assert_eq!(statuses(&first.response), [5, 1]);
     assert!(first.topics_to_create.is_empty());
@@ -282,7 +284,8 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
 #[test]
 fn new_member_gets_tasks_after_revocation() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
     heartbeat_once(&mut h, &mut b);
@@ -311,7 +314,8 @@ fn new_member_gets_tasks_after_revocation() {
 #[test]
 fn member_that_does_not_revoke_in_time_is_fenced() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     send(&mut h, a.request());
@@ -331,7 +335,8 @@ fn member_that_does_not_revoke_in_time_is_fenced() {
 #[test]
 fn members_are_removed_on_session_timeout_or_leave() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     h.advance(SESSION_TIMEOUT_MS - 1);
@@ -358,7 +363,8 @@ fn members_are_removed_on_session_timeout_or_leave() {
 
 #[test]
 fn a_member_whose_leave_cannot_be_written_still_expires() {
-    let (mut h, mut a) = (harness(0), Client::new("a", "p"));
+    let mut h = harness(0);
+    let mut a = Client::new("a", "p");
     heartbeat_once(&mut h, &mut a);
     let leave = StreamsGroupHeartbeatRequest {
         member_epoch: -1,
@@ -375,7 +381,8 @@ fn a_member_whose_leave_cannot_be_written_still_expires() {
 #[test]
 fn wrong_member_epochs_are_fenced() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     let old = a.request();
     let ahead = StreamsGroupHeartbeatRequest {
@@ -469,7 +476,8 @@ fn topic_creation_and_deletion_are_detected() {
 #[test]
 fn standby_replicas_are_given_when_the_group_asks_for_them() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     for _ in 0..2 {
         heartbeat_once(&mut h, &mut a);
         heartbeat_once(&mut h, &mut b);
@@ -499,7 +507,8 @@ fn assignment_interval_is_respected() {
         min: 0,
         max: 1_000,
     };
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     let delayed = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&delayed), [5]);
@@ -528,7 +537,8 @@ fn assignment_interval_is_respected() {
 #[test]
 fn a_shutdown_reaches_every_member_until_all_are_gone() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     let leave = |client: &Client| StreamsGroupHeartbeatRequest {
@@ -559,7 +569,8 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
 #[test]
 fn response_lists_partitions_by_endpoint() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut b);
     let endpoint = Some(Endpoint {
         host: "host".to_owned(),
@@ -638,7 +649,8 @@ fn tasks_that_do_not_exist_cannot_be_owned() {
 fn a_full_group_takes_no_new_member() {
     let mut h = harness(0);
     h.shard.config.streams_max_size = 1;
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     let text = "The streams group has reached its maximum capacity of 1 members.";
     assert_eq!(
@@ -817,7 +829,8 @@ fn commit(h: &mut Harness, member_id: &str, epoch: i32, partition: i32) -> Resul
 #[test]
 fn commits_are_validated_by_task_assignment_epoch() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     for _ in 0..2 {
@@ -951,7 +964,8 @@ fn group_can_be_described_and_deleted_when_empty() {
 #[test]
 fn replay_restores_the_group() {
     let mut h = harness(0);
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut a);
@@ -1015,7 +1029,8 @@ pub(super) fn without_soft_state(group: &StreamsGroup) -> StreamsGroup {
 #[test]
 fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
     for leaves in [true, false] {
-        let (mut h, mut clients) = (harness(0), [Client::new("a", "p")]);
+        let mut h = harness(0);
+        let mut clients = [Client::new("a", "p")];
         run_until_stable(&mut h, &mut clients);
         commit(&mut h, "a", clients[0].epoch, 0).expect("a member");
         h.now.wall_ms += 30 * 24 * 3_600_000;

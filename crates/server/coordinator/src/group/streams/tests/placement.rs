@@ -39,7 +39,8 @@ fn tasks_go_to_the_newest_state_on_disk() {
 
 #[test]
 fn offsets_are_described_until_their_member_leaves() {
-    let (mut h, mut a) = (harness(0), Client::new("a", "p"));
+    let mut h = harness(0);
+    let mut a = Client::new("a", "p");
     heartbeat_once(&mut h, &mut a);
     send(
         &mut h,
@@ -154,7 +155,8 @@ fn missing_tags_status_requires_version_1() {
 fn a_task_changes_its_role_in_one_response() {
     let mut h = harness(0);
     h.shard.config.streams_num_standby_replicas.default = 1;
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut a);
@@ -183,7 +185,8 @@ fn the_first_member_of_an_emptied_group_does_not_wait_for_the_interval() {
         min: 0,
         max: 1_000,
     };
-    let (mut a, mut b) = (Client::new("a", "p"), Client::new("b", "q"));
+    let mut a = Client::new("a", "p");
+    let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     send(&mut h, a.leaving(-1));
     assert_eq!(

@@ -11,7 +11,8 @@ fn static_client(id: &str) -> Client {
 
 /// Returns a stable group of the static member a and the dynamic member b.
 fn two_member_group() -> (Harness, [Client; 2]) {
-    let (mut h, mut clients) = (harness(0), [static_client("a"), Client::new("b", "q")]);
+    let mut h = harness(0);
+    let mut clients = [static_client("a"), Client::new("b", "q")];
     run_until_stable(&mut h, &mut clients);
     (h, clients)
 }

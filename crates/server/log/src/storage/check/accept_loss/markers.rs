@@ -45,7 +45,9 @@ pub(super) fn infer_lost_markers(
         .flat_map(|(_, damage)| damage)
         .map(|damage| &damage.offsets)
         .collect();
-    let (mut markers, mut open, mut commits) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let mut markers = BTreeMap::new();
+    let mut open = BTreeMap::new();
+    let mut commits = Vec::new();
     for (offset, fact) in collect_evidence(dir, segments)? {
         let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
             commits.push((
@@ -113,7 +115,8 @@ fn collect_evidence(
         }
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {
-            let (offset, producer_id) = (header.base_offset, header.producer_id);
+            let offset = header.base_offset;
+            let producer_id = header.producer_id;
             let fact = if header.is_control() {
                 TxnEvidence::Ends(producer_id)
             } else {

@@ -144,7 +144,8 @@ impl<'a> ReplicaBatches<'a> {
             return Ok(false);
         };
         let path = segment_path(&self.log().dir, base, LOG_SUFFIX, "");
-        let (file, size) = (fs::open(&path)?, fs::size(&path)?.unwrap_or(0));
+        let file = fs::open(&path)?;
+        let size = fs::size(&path)?.unwrap_or(0);
         self.open = Some(OpenSegment {
             path,
             file,

@@ -35,7 +35,8 @@ impl Difference {
             unreachable!("only replicas with a batch are compared")
         };
         let offset = batch.base_offset.min(winner.base_offset);
-        let (epoch, newest) = (batch.partition_leader_epoch, winner.partition_leader_epoch);
+        let epoch = batch.partition_leader_epoch;
+        let newest = winner.partition_leader_epoch;
         let was_committed = replicas
             .iter()
             .any(|replica| replica.log().high_watermark > offset);

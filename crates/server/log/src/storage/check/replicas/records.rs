@@ -8,15 +8,14 @@ pub(super) fn are_consistent(one: &BatchView<'_>, other: &BatchView<'_>) -> bool
     if immutable_header_fields(one.header()) != immutable_header_fields(other.header()) {
         return false;
     }
-    let (mut ours, mut theirs) = (
-        one.records().map_while(Result::ok).peekable(),
-        other.records().map_while(Result::ok).peekable(),
-    );
+    let mut ours = one.records().map_while(Result::ok).peekable();
+    let mut theirs = other.records().map_while(Result::ok).peekable();
     while let (Some(our), Some(their)) = (ours.peek(), theirs.peek()) {
         if our.offset == their.offset && our != their {
             return false;
         }
-        let (is_behind, is_ahead) = (our.offset <= their.offset, our.offset >= their.offset);
+        let is_behind = our.offset <= their.offset;
+        let is_ahead = our.offset >= their.offset;
         ours.next_if(|_| is_behind);
         theirs.next_if(|_| is_ahead);
     }

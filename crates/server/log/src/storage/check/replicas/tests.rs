@@ -62,7 +62,8 @@ impl Node {
     }
 
     fn check(&self) -> CheckedLog {
-        let (dir, partition) = (self.fixture.dir.path(), TopicPartition::new("t", 0));
+        let dir = self.fixture.dir.path();
+        let partition = TopicPartition::new("t", 0);
         let write = |name, offset| {
             fs::write(
                 &dir.join(name),
@@ -74,7 +75,8 @@ impl Node {
         if let Some(cleaned_to) = self.cleaned_to {
             write(CLEANER_OFFSET_CHECKPOINT, cleaned_to);
         }
-        let (mut report, progress) = (|_| {}, |_| {});
+        let mut report = |_| {};
+        let progress = |_| {};
         let mut checker = Checker::new(&mut report, &progress);
         checker.check_dir(dir).expect("checked");
         checker.logs.remove(0)
@@ -115,11 +117,9 @@ fn equal_replicas_may_have_different_segments_and_beginnings() {
         segment_bytes: 100,
         ..LogConfig::default()
     };
-    let (one, two, late) = (
-        Node::with_batches(FULL_LOG),
-        Node::with_config(small.clone(), FULL_LOG),
-        Node::with_config(small, FULL_LOG),
-    );
+    let one = Node::with_batches(FULL_LOG);
+    let two = Node::with_config(small.clone(), FULL_LOG);
+    let late = Node::with_config(small, FULL_LOG);
     let dir = late.fixture.options().dir;
     for segment in [0, 2] {
         fs::remove_file(&segment_path(&dir, segment, LOG_SUFFIX, "")).expect("removed");
@@ -131,7 +131,8 @@ fn equal_replicas_may_have_different_segments_and_beginnings() {
 
 #[test]
 fn a_differing_record_is_reported_with_its_position() {
-    let (one, two) = (Node::with_batches(FULL_LOG), Node::with_batches(FULL_LOG));
+    let one = Node::with_batches(FULL_LOG);
+    let two = Node::with_batches(FULL_LOG);
     let other = Node::with_batches(&[(0, "a"), (0, "b"), (1, "x"), (1, "d"), (1, "e")]);
     let found = compare_nodes(&[&one, &other, &two]);
     let size = plain_batch(START_MS, &["a", "second"]).len() as u64;
@@ -167,10 +168,8 @@ fn a_differing_record_is_reported_with_its_position() {
 
 #[test]
 fn a_difference_above_the_high_watermark_is_a_fault_in_the_same_epoch() {
-    let (one, other) = (
-        Node::with_batches(&[(0, "a"), (0, "b")]).with_high_watermark(2),
-        Node::with_batches(&[(0, "a"), (0, "x")]).with_high_watermark(2),
-    );
+    let one = Node::with_batches(&[(0, "a"), (0, "b")]).with_high_watermark(2);
+    let other = Node::with_batches(&[(0, "a"), (0, "x")]).with_high_watermark(2);
     assert_eq!(
         single_difference(&[&one, &other]),
         expected_fault("t-0 on node 2 differs from node 1 at offsets 2 to 3")
@@ -199,11 +198,9 @@ fn a_deposed_leaders_tail_is_a_fault_only_if_committed() {
 
 #[test]
 fn a_batch_whose_epoch_was_changed_is_found() {
-    let (one, two, damaged) = (
-        Node::with_batches(FULL_LOG),
-        Node::with_batches(FULL_LOG),
-        Node::with_batches(FULL_LOG),
-    );
+    let one = Node::with_batches(FULL_LOG);
+    let two = Node::with_batches(FULL_LOG);
+    let damaged = Node::with_batches(FULL_LOG);
     damaged.damage(0, |content| {
         BatchViewMut::parse(content)
             .expect("a batch")
@@ -217,11 +214,9 @@ fn a_batch_whose_epoch_was_changed_is_found() {
 
 #[test]
 fn records_after_corruption_are_located_on_other_replicas() {
-    let (one, two, damaged) = (
-        Node::with_batches(FULL_LOG),
-        Node::with_batches(FULL_LOG),
-        Node::with_batches(FULL_LOG),
-    );
+    let one = Node::with_batches(FULL_LOG);
+    let two = Node::with_batches(FULL_LOG);
+    let damaged = Node::with_batches(FULL_LOG);
     let size = plain_batch(START_MS, &["a", "second"]).len();
     damaged.damage(0, |content| content[size + 70] ^= 1);
     assert_eq!(damaged.check().end_offset, 2);
@@ -233,15 +228,13 @@ fn records_after_corruption_are_located_on_other_replicas() {
 
 #[test]
 fn a_missing_segment_is_located_on_other_replicas() {
-    let (one, two) = (
-        Node::with_batches(FULL_LOG),
-        Node::with_config(
-            LogConfig {
-                segment_bytes: 100,
-                ..LogConfig::default()
-            },
-            FULL_LOG,
-        ),
+    let one = Node::with_batches(FULL_LOG);
+    let two = Node::with_config(
+        LogConfig {
+            segment_bytes: 100,
+            ..LogConfig::default()
+        },
+        FULL_LOG,
     );
     fs::remove_file(&segment_path(&two.fixture.options().dir, 4, LOG_SUFFIX, "")).expect("removed");
     assert_eq!(
@@ -252,10 +245,8 @@ fn a_missing_segment_is_located_on_other_replicas() {
 
 #[test]
 fn a_shorter_replica_is_not_a_fault() {
-    let (whole, short) = (
-        Node::with_batches(FULL_LOG),
-        Node::with_batches(&FULL_LOG[..3]),
-    );
+    let whole = Node::with_batches(FULL_LOG);
+    let short = Node::with_batches(&FULL_LOG[..3]);
     let expected = "t-0 on node 3 ends at offset 6, and on nodes 1 and 2 at 10: it fetches the \
                     rest when the nodes run";
     assert_eq!(
@@ -276,10 +267,8 @@ fn compacted_node(value: &str) -> Node {
     let fixture = compacted(200);
     let log = fixture.open();
     for n in 0..12 {
-        let (key, value) = (
-            format!("key-{}", n % 6),
-            if n == 6 { value } else { "value" },
-        );
+        let key = format!("key-{}", n % 6);
+        let value = if n == 6 { value } else { "value" };
         let records = [(key.as_str(), Some(value)), ("same", Some("value"))];
         log.append_as_leader(&batch(1, 2 * n, false, &records), 0, AppendOrigin::Client)
             .expect("appended");
@@ -302,10 +291,8 @@ fn run_compaction(node: Node) -> Node {
 
 #[test]
 fn compaction_on_only_one_node_is_not_reported() {
-    let (whole, cleaned) = (
-        compacted_node("value"),
-        run_compaction(compacted_node("value")),
-    );
+    let whole = compacted_node("value");
+    let cleaned = run_compaction(compacted_node("value"));
     let size = |node: &Node| {
         let paths = fs::list(&node.fixture.options().dir).expect("listed");
         paths
@@ -323,7 +310,8 @@ fn compaction_on_only_one_node_is_not_reported() {
 fn a_copy_of_a_compacted_log_is_not_reported() {
     // A copy has all of its batches in the active segment.
     let copy_of = |node: &Node| {
-        let (fixture, source) = (compacted(1 << 20), node.fixture.open());
+        let fixture = compacted(1 << 20);
+        let source = node.fixture.open();
         let log = fixture.open();
         while log.log_end_offset() < source.log_end_offset() {
             log.append_as_follower(
@@ -335,10 +323,8 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
         }
         Node::from_stopped_log(fixture, &log)
     };
-    let (whole, cleaned) = (
-        copy_of(&compacted_node("value")),
-        run_compaction(compacted_node("value")),
-    );
+    let whole = copy_of(&compacted_node("value"));
+    let cleaned = run_compaction(compacted_node("value"));
     assert_eq!(compare_nodes(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
     // Lacking a batch that survived compaction is a fault.
     let lacking = copy_of(&cleaned);
@@ -361,10 +347,8 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
 
 #[test]
 fn records_that_compaction_left_must_be_the_same() {
-    let (whole, other) = (
-        compacted_node("value"),
-        run_compaction(compacted_node("other")),
-    );
+    let whole = compacted_node("value");
+    let other = run_compaction(compacted_node("other"));
     assert_eq!(
         single_difference(&[&whole, &other, &whole]),
         expected_fault("t-0 on node 2 differs from nodes 1 and 3 at offsets 12 to 13")
@@ -373,10 +357,8 @@ fn records_that_compaction_left_must_be_the_same() {
 
 #[test]
 fn a_gap_after_the_cleaned_offset_is_reported() {
-    let (whole, lacking) = (
-        run_compaction(compacted_node("value")),
-        run_compaction(compacted_node("value")),
-    );
+    let whole = run_compaction(compacted_node("value"));
+    let lacking = run_compaction(compacted_node("value"));
     assert_eq!(lacking.check().compacted_to, 20);
     lacking.damage(20, |content| {
         let size = BatchViewMut::parse(content)

@@ -266,7 +266,8 @@ fn recovery_does_not_take_a_compaction_gap_for_a_hole() {
 fn copy_fixture(of: &Fixture) -> Fixture {
     let mut copy = compacted(0);
     copy.config = of.config.clone();
-    let (from, to) = (of.options().dir, copy.options().dir);
+    let from = of.options().dir;
+    let to = copy.options().dir;
     fs::create_dir_all(&to).expect("created");
     for path in fs::list(&from).expect("listed") {
         fs::write(

@@ -131,7 +131,8 @@ pub(in crate::storage) fn end_transaction(log: &Log, producer_id: i64, commit: b
 }
 
 pub(super) fn batches(log: &Log) -> Vec<Vec<u8>> {
-    let (mut found, mut offset) = (Vec::new(), log.log_start_offset());
+    let mut found = Vec::new();
+    let mut offset = log.log_start_offset();
     while offset < log.log_end_offset() {
         let bytes = bytes_of(
             &log.read(offset, 1 << 20, true, FetchIsolation::LogEnd)
@@ -188,7 +189,8 @@ pub(super) fn contents(log: &Log) -> Content {
 /// Returns what a read_committed consumer sees, by the algorithm of Kafka's consumer: it skips the
 /// aborted producers that the broker names, until their markers.
 pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
-    let (mut found, mut offset) = (Content::new(), log.log_start_offset());
+    let mut found = Content::new();
+    let mut offset = log.log_start_offset();
     loop {
         let read = log
             .read(
@@ -594,7 +596,8 @@ fn a_map_that_is_too_small_takes_several_rounds() {
     }
     let before = last_values(contents(&log));
     // The offset map holds 36 keys.
-    let (mut rounds, mut clean_to) = (0, 0);
+    let mut rounds = 0;
+    let mut clean_to = 0;
     loop {
         let round = clean_within(&log, &fixture.clock, 40 * 24).expect("cleaned");
         assert_eq!(last_values(contents(&log)), before);
@@ -602,7 +605,8 @@ fn a_map_that_is_too_small_takes_several_rounds() {
             break;
         }
         assert!(round.end_offset > clean_to);
-        (rounds, clean_to) = (rounds + 1, round.end_offset);
+        rounds = rounds + 1;
+        clean_to = round.end_offset;
     }
     assert!(rounds > 5, "{rounds}");
     assert_eq!(

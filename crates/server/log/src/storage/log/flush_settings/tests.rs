@@ -112,7 +112,8 @@ fn fewer_records_than_flush_messages_commit_without_a_sync() {
 fn a_power_cut_loses_no_committed_record() {
     let mut lost_others = 0;
     for seed in 0..100 {
-        let (disk, mut random) = (SimulatedDisk::new(), Random::new(seed));
+        let disk = SimulatedDisk::new();
+        let mut random = Random::new(seed);
         let (log, _) = with_syncer(open_log_on(&disk, flush_every(1)));
         append(&log);
         for _ in 0..random.below(40) {
@@ -125,7 +126,8 @@ fn a_power_cut_loses_no_committed_record() {
                 _ => drop(append(&log)),
             }
         }
-        let (committed, written) = (commit(&log), log.log_end_offset());
+        let committed = commit(&log);
+        let written = log.log_end_offset();
         let left = count_after_power_cut(&disk, log, &mut random);
         assert!(left >= committed, "seed {seed}: {left} of {committed}");
         lost_others += u32::from(left < written);

@@ -55,7 +55,8 @@ fn deleted_segments_stay_readable_without_holding_descriptors() {
 fn a_reader_of_a_deleted_partition_never_gets_the_records_of_its_successor() {
     let fixture = Fixture::new(LogConfig::default());
     produce(&fixture.open(), &plain_batch(START_MS, &["old"]));
-    let (old, aside) = (fixture.open(), fixture.dir.path().join("t-0.0-delete"));
+    let old = fixture.open();
+    let aside = fixture.dir.path().join("t-0.0-delete");
     old.mark_closed(aside.clone());
     fs::rename(&fixture.options().dir, &aside).expect("renamed");
     produce(&fixture.open(), &plain_batch(START_MS, &["new"]));

@@ -619,11 +619,10 @@ fn truncation_removes_records_epochs_and_producer_state() {
 
 #[test]
 fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() {
-    let (leader, follower) = (
-        Fixture::new(LogConfig::default()),
-        Fixture::new(LogConfig::default()),
-    );
-    let (leader, follower) = (leader.open(), follower.open());
+    let leader = Fixture::new(LogConfig::default());
+    let follower = Fixture::new(LogConfig::default());
+    let leader = leader.open();
+    let follower = follower.open();
     let abort = || {
         leader
             .append_as_leader(&marker(1, false), 0, AppendOrigin::Coordinator)
@@ -660,11 +659,10 @@ fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() 
 
 #[test]
 fn a_follower_keeps_offsets_and_epochs() {
-    let (leader, follower) = (
-        Fixture::new(small_segments()),
-        Fixture::new(small_segments()),
-    );
-    let (leader_log, follower_log) = (leader.open(), follower.open());
+    let leader = Fixture::new(small_segments());
+    let follower = Fixture::new(small_segments());
+    let leader_log = leader.open();
+    let follower_log = follower.open();
     for n in 0..10 {
         leader_log
             .append_as_leader(
@@ -750,7 +748,8 @@ fn a_duplicate_batch_is_detected_after_a_crash() {
 #[test]
 fn an_epoch_is_truncated_on_a_full_disk() {
     let fixture = Fixture::new(LogConfig::default());
-    let (log, batch) = (fixture.open(), plain_batch(START_MS, &["value"]));
+    let log = fixture.open();
+    let batch = plain_batch(START_MS, &["value"]);
     produce(&log, &batch);
     log.append_as_leader(&batch, 3, AppendOrigin::Client)
         .expect("appended");
@@ -768,7 +767,8 @@ fn a_full_disk_postpones_a_reset_without_changing_the_log() {
         index_interval_bytes: 0,
         ..LogConfig::default()
     });
-    let (log, batch) = (fixture.open(), plain_batch(START_MS, &["value"]));
+    let log = fixture.open();
+    let batch = plain_batch(START_MS, &["value"]);
     let source_fixture = Fixture::new(LogConfig::default());
     let source = source_fixture.open();
     type Change<'a> = &'a dyn Fn() -> Result<(), StorageError>;
@@ -799,9 +799,8 @@ fn crash_recovery_needs_no_free_space() {
         index_interval_bytes: 0,
         ..LogConfig::default()
     });
-    let (log, batch) = (fixture.open(), |n| {
-        idempotent_batch(5, n, false, &["value"])
-    });
+    let log = fixture.open();
+    let batch = |n| idempotent_batch(5, n, false, &["value"]);
     (0..12).for_each(|n| _ = produce(&log, &batch(n)));
     // The records of epoch 3 were not synced.
     std::fs::write(

@@ -239,7 +239,8 @@ pub(in crate::node::serve) fn take_from_file(
 ) -> anyhow::Result<()> {
     for service in chosen {
         let prefix = format!("{}.", service.colocated.name);
-        let (mut own, mut idle) = (BTreeMap::new(), Vec::new());
+        let mut own = BTreeMap::new();
+        let mut idle = Vec::new();
         for (key, value) in file
             .properties
             .extract_if(.., |key, _| key.starts_with(&prefix))

@@ -109,8 +109,9 @@ impl RunningServices {
         // Spawn all processes at once. Each then waits for its signal to start serving.
         let mut turns = Vec::new();
         for service in chosen {
-            let ((begin, begun), (told, bound), (stop, stopped)) =
-                (oneshot::channel(), oneshot::channel(), oneshot::channel());
+            let (begin, begun) = oneshot::channel();
+            let (told, bound) = oneshot::channel();
+            let (stop, stopped) = oneshot::channel();
             let (ready, ready_line) = watch::channel(None);
             let supervisor = Supervisor::new(service.colocated.name, format);
             let supervisor = self
@@ -121,8 +122,8 @@ impl RunningServices {
         }
 
         for (service, begin, bound, ready_line) in turns {
-            let (name, (listen, taken)) =
-                (service.colocated.name, service.place(shared.in_container));
+            let name = service.colocated.name;
+            let (listen, taken) = service.place(shared.in_container);
             let mut context = ServiceContext {
                 listen,
                 properties: service.properties.clone(),
@@ -186,7 +187,8 @@ impl RunningServices {
             .enable_all()
             .build()
             .context("cannot start the runtime")?;
-        let (handle, (end, ended)) = (runtime.handle().clone(), oneshot::channel());
+        let handle = runtime.handle().clone();
+        let (end, ended) = oneshot::channel();
         std::thread::Builder::new()
             .name("services".to_owned())
             .spawn(move || runtime.block_on(ended))

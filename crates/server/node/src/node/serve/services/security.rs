@@ -155,7 +155,8 @@ impl Host<'_> {
             login.map(|(_, user, password)| (user, password))
         };
 
-        let (name, mut logins) = (service.colocated.name, Properties::new());
+        let name = service.colocated.name;
+        let mut logins = Properties::new();
         let sets = |keys: &[&str]| service.sets(keys, context.in_container);
         if let Some((listener, mechanism)) = users {
             logins = self.client(listener)?;
@@ -198,7 +199,8 @@ impl Host<'_> {
             None => (NODE_USER.to_owned(), local_password()?),
         };
 
-        let (mut tls, mut trust) = (Properties::new(), Properties::new());
+        let mut tls = Properties::new();
+        let mut trust = Properties::new();
         let mut candidates = of_users.into_iter().chain(self.listeners());
         if let Some(listener) = candidates.find(|it| it.security_protocol.uses_tls()) {
             (tls, trust) = (self.tls(listener, false)?, self.tls(listener, true)?);
@@ -232,10 +234,8 @@ impl Host<'_> {
 
     /// Returns the advertised listeners, beginning with the inter-broker listener.
     fn listeners(&self) -> impl Iterator<Item = &Endpoint> {
-        let (all, name) = (
-            &self.config.advertised_listeners,
-            &self.config.inter_broker_listener_name,
-        );
+        let all = &self.config.advertised_listeners;
+        let name = &self.config.inter_broker_listener_name;
         all.iter()
             .filter(move |it| it.listener.eq_ignore_ascii_case(name))
             .chain(all)
@@ -293,7 +293,8 @@ impl Host<'_> {
 
     /// Returns the properties of a client of the listener, without a password.
     fn client(&self, listener: &Endpoint) -> anyhow::Result<Properties> {
-        let (protocol, mut client) = (listener.security_protocol, Properties::new());
+        let protocol = listener.security_protocol;
+        let mut client = Properties::new();
         if protocol.uses_tls() {
             client = self.tls(listener, true)?;
         }
@@ -334,7 +335,8 @@ impl Host<'_> {
 
     /// Returns the file of the CA of `--secure`, if the listener has the generated certificate.
     fn generated_authority(&self, listener: &Endpoint) -> Option<PathBuf> {
-        let (folder, settings) = (self.certificates?.server_folder(), self.settings(listener));
+        let folder = self.certificates?.server_folder();
+        let settings = self.settings(listener);
         Path::new(settings.text("ssl.keystore.location")?)
             .starts_with(&folder)
             .then(|| folder.join("ca.pem"))

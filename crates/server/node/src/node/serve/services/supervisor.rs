@@ -59,8 +59,8 @@ impl Process {
         socket.set_nonblocking(true)?;
         let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
         let child = Command::from(command).kill_on_drop(true).spawn()?;
-        let ((commands, mut waiting), mut writing) =
-            (mpsc::unbounded_channel::<ServiceCommand>(), JoinSet::new());
+        let (commands, mut waiting) = mpsc::unbounded_channel::<ServiceCommand>();
+        let mut writing = JoinSet::new();
         writing.spawn(async move {
             while let Some(order) = waiting.recv().await {
                 let _ = writer.write_all(order.to_line().as_bytes()).await;
@@ -155,7 +155,8 @@ impl Supervisor {
         ready_line: LineSender,
         stop: oneshot::Receiver<Instant>,
     ) {
-        (self.bound, self.ready_line) = (Some(bound), Some(ready_line));
+        self.bound = Some(bound);
+        self.ready_line = Some(ready_line);
         self.process = Process::start(self.name, self.format).ok();
         let keeping = async {
             if let Ok(context) = context.await {
@@ -179,7 +180,9 @@ impl Supervisor {
     }
 
     async fn keep(&mut self, mut context: ServiceContext) {
-        let (name, mut failures, mut last_cause) = (self.name, 0, String::new());
+        let name = self.name;
+        let mut failures = 0;
+        let mut last_cause = String::new();
         loop {
             let cause = self.run_process(&mut context).await;
             self.process = None;
@@ -194,7 +197,8 @@ impl Supervisor {
                 failures = 0;
             }
 
-            let (pause, has_run) = (RESTART_BACKOFF.exact(failures), self.ready_line.is_none());
+            let pause = RESTART_BACKOFF.exact(failures);
+            let has_run = self.ready_line.is_none();
             if failures < LOGGED_FAILURES || cause != last_cause {
                 let what = if has_run {
                     "has stopped"
@@ -231,7 +235,9 @@ impl Supervisor {
         let mut levels: Levels = loggers().changes();
         process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
         process.tell(ServiceCommand::Start(Box::new(context.clone())));
-        let (mut pings, mut unanswered, mut failure) = (interval(PING_INTERVAL), 0, None);
+        let mut pings = interval(PING_INTERVAL);
+        let mut unanswered = 0;
+        let mut failure = None;
         let mut pinged = 0;
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
